@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Read at run time: with `env!`, a script built in another checkout would compile that checkout's file.
+    // Read the variable at run time: with `env!`, a build script that was compiled in another checkout would compile
+    // that checkout's `.proto` file.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("proto");
     println!("cargo::rerun-if-changed=proto");
     let set = protox::compile([root.join("log.proto")], [root])?;

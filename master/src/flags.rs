@@ -195,8 +195,8 @@ pub struct Flags {
     #[arg(help_heading = "Limits")]
     pub max_completed_tasks_per_framework: usize,
 
-    /// Maximum number of event subscribers. Beyond it, the principal with the most subscriptions loses its
-    /// oldest.
+    /// Maximum number of event subscribers. Beyond this limit, the oldest subscription of the principal that has the
+    /// most subscriptions is closed.
     #[arg(long, alias = "max_operator_event_stream_subscribers", default_value_t = crate::view::SUBSCRIBERS_MAX)]
     #[arg(help_heading = "Limits")]
     pub max_operator_event_stream_subscribers: usize,

@@ -1,7 +1,8 @@
-//! The leader's loop: selects an input, hands it to the core, carries out the effects.
+//! The leader loop: takes the next input, passes it to the core, and carries out the resulting effects.
 //!
-//! All `Persist` effects of one round form one entry of the log; messages that depend on them wait
-//! in the [`Outbox`]. The loop itself never waits for the disk or for a peer.
+//! The inputs that are processed together form a *round*. All `Persist` effects of one round go into one entry of the
+//! replicated log. Messages that depend on these effects wait in the [`Outbox`] until the entry is committed. The loop
+//! itself never waits for the disk or for a peer.
 
 pub(crate) mod audit;
 pub(crate) mod confirmations;
@@ -45,8 +46,8 @@ use crate::view::View;
 
 mod slow_frameworks;
 
-/// Maximum number of inputs per round. Inputs of one round are committed together; the limit prevents
-/// starvation.
+/// Maximum number of inputs that the loop processes before it commits their changes together (one round). The limit
+/// keeps a flood of inputs from starving the loop's other work.
 const ROUND_INPUTS: usize = 512;
 /// Time limit for the inputs of one round. Without it, a mass re-registration of agents would delay every other
 /// request in the round.
@@ -68,7 +69,7 @@ const UNLOGGED_MAX: usize = 4096;
 /// agent resends an unacknowledged update only after ten seconds.
 const REMOVALS_WAIT: Duration = Duration::from_millis(200);
 
-/// Maximum number of delayed removals; well below the capacity of an entry.
+/// Maximum number of task removals that are delayed at a time. This is far fewer than fit into one log entry.
 const REMOVALS_MAX: usize = 4096;
 
 /// An outgoing message of the core.
@@ -82,7 +83,8 @@ enum Outgoing {
 }
 
 impl Outgoing {
-    /// Returns whether this is SUBSCRIBED or `Registered`, the first message of a stream or link.
+    /// Returns whether this is the first message on a connection: SUBSCRIBED for a framework, or `Registered` for an
+    /// agent.
     fn is_greeting(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Subscribed as i32),
@@ -140,7 +142,7 @@ pub(crate) struct Leader<L> {
     links: HashMap<LinkId, queue::Sender<MasterToAgent>>,
     requests: HashMap<RequestId, oneshot::Sender<Result<Answer, Refusal>>>,
     outbox: Outbox<Outgoing>,
-    /// Streams and links that have received their first message.
+    /// Framework streams and agent links whose first message (SUBSCRIBED or `Registered`) has been sent.
     greeted: HashSet<Destination>,
     /// Uncommitted entries, oldest first.
     in_flight: VecDeque<InFlight>,
@@ -511,7 +513,7 @@ impl<L: Log> Leader<L> {
                 self.deliver_event(stream, event);
             }
             (Destination::Stream(stream), _) => {
-                // Dropping our end closes the stream after what is queued has been read.
+                // Dropping the sender closes the stream once the framework has read the queued events.
                 self.streams.remove(&stream);
             }
             (Destination::Link(link) | Destination::Removals(link), Outgoing::Agent(message)) => {

@@ -129,7 +129,8 @@ pub async fn run(
     let lists = mezzo_plugins::lists(flags.access.acls.as_ref());
     tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
-        // Wait before listening: frameworks retry a failed connection, but give up when they are denied.
+        // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed connection, but would give
+        // up if they were denied.
         tracing::info!(
             socket = %socket.display(),
             "waiting for the authorizer plugin to send its ACLs before the master starts \
@@ -233,7 +234,8 @@ pub async fn run(
         tokio::select! {
             outcome = &mut terms => outcome,
             () = &mut shutdown => {
-                // Ends the loop, which ends every stream: peers see the end of the connection at once.
+                // Stop the leader loop. That closes all streams, so frameworks and agents notice the shutdown
+                // immediately.
                 stop.send_replace(true);
                 terms.await
             }
@@ -313,7 +315,8 @@ async fn terms(
     }
 }
 
-/// Rebuilds the standby from the store after a term as the leader, during which only the store tracked commits.
+/// Rebuilds the hot standby from the store after this master has lost the leadership. While the master led, committed
+/// entries were applied only to the store.
 async fn reread(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
     let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
     let read = move || {
@@ -357,7 +360,7 @@ async fn follow(
                 });
                 return term.map(Some);
             }
-            // A dropped sender also means stop.
+            // Also stop if the sender of `stopped` was dropped.
             _ = stopped.wait_for(|stop| *stop) => return Ok(None),
         }
     }

@@ -1,4 +1,4 @@
-//! Counts ticks.
+//! Converts elapsed time to raft ticks.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,8 @@ impl Clock {
         Self { tick: tick.max(Duration::from_micros(100)), last: Instant::now() }
     }
 
-    /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped, so that a
-    /// stall of this thread does not count as silence of its peers.
+    /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped, so that this node
+    /// does not mistake a stall of its own thread for unresponsive peers.
     pub fn passed(&mut self, limit: usize) -> usize {
         let now = Instant::now();
         let passed = now.saturating_duration_since(self.last).as_nanos() / self.tick.as_nanos();

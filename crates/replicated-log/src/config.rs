@@ -39,11 +39,12 @@ impl fmt::Debug for GroupId {
     }
 }
 
-/// Hash of a group's founders. Identifies the group until it has a [`GroupId`].
+/// Hash of a group's initial members (founders). Identifies the group until it has a [`GroupId`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FoundingTag(pub [u8; 32]);
 
-/// The location of the consumer's state in the shared store. The log uses it to send and install snapshots.
+/// The column families in which the application (the log's consumer) keeps its state. The log reads and replaces these
+/// families to send and install snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateFamilies {
     /// The column families that make up the state. All nodes must list the same families in the same order. A
@@ -73,14 +74,14 @@ pub struct Config {
     /// The initial members of a new group, including this node; identical on all founders. Empty for a node
     /// that joins an existing group. Sets the members only if the store has no log yet.
     pub founders: Vec<u64>,
-    /// Optional bootstrap data, such as the founders' addresses in id order; identical on all founders. Until
-    /// the group has an id, founders with different data reject each other, so that two new groups with
-    /// mixed-up addresses cannot merge. Can be changed while the log is empty.
+    /// Optional bootstrap data, such as the founders' addresses in id order. It must be identical on all founders.
+    /// Until the group has an id, founders with different data reject each other, so that two new groups with mixed-up
+    /// addresses cannot merge. The data can be changed while the log is empty.
     pub founding: Vec<u8>,
     /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node group. Unapplied
     /// entries are always kept.
     pub retain_bytes: u64,
-    /// The location of the consumer's state. Required for groups with more than one node.
+    /// The column families in which the application keeps its state. Required for groups with more than one node.
     pub state: Option<StateFamilies>,
     /// Maximum size of a received snapshot. It is held in memory while it is installed as one batch.
     pub max_snapshot_bytes: u64,
@@ -92,8 +93,8 @@ pub struct Config {
     /// The election timeout. Followers campaign after one to two timeouts without a leader. A leader steps down
     /// after one timeout without a majority.
     pub election_ticks: usize,
-    /// Seed for election timeouts, combined with the node id. The same messages at the same ticks give the same
-    /// run.
+    /// Seed for the random election timeouts, combined with the node id. With the same seed and the same messages at
+    /// the same ticks, a node behaves identically.
     pub seed: u64,
     pub campaigns: Campaigns,
     /// Metadata for the consumers on other nodes, such as the version. It is sent on every connection and read

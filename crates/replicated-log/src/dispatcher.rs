@@ -1,4 +1,5 @@
-//! Executes the node's effects.
+//! Executes the effects of the raft node: delivers events to the consumer, and sends messages and snapshots to other
+//! nodes.
 
 use std::sync::PoisonError;
 use std::thread::JoinHandle;
@@ -10,7 +11,8 @@ use crate::events::{EventSender, bytes_of};
 use crate::source;
 use crate::transport::{Inbox, Transport};
 
-/// Maximum events and bytes per batch. Larger rounds are delivered in several batches, to bound the buffer.
+/// Maximum number of events, and of their bytes, that are buffered before they are sent to the consumer. A round with
+/// more events is delivered in several batches.
 const TOLD_AT_ONCE: usize = 1024;
 const TOLD_BYTES_AT_ONCE: usize = 1 << 20;
 
@@ -104,7 +106,7 @@ impl Dispatcher {
         events.send(told.drain(..));
         drop(transport);
         for sender in senders {
-            // A panic in that thread only aborted its transfer.
+            // Ignore a panic in a snapshot thread: it has aborted only that thread's transfer.
             let _ = sender.join();
         }
         events

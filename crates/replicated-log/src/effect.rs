@@ -1,4 +1,4 @@
-//! Effects that a node asks its driver to execute.
+//! Actions that the raft node returns to the code that drives it: the log's thread or a simulation.
 
 use crate::event::LogEvent;
 

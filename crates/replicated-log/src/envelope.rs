@@ -17,7 +17,7 @@ pub(crate) fn fault_of(message: &[u8]) -> Option<&'static str> {
     let mut entries = 0;
     while !rest.is_empty() {
         let Some((field, after)) = take_field(rest) else {
-            // Let the decoder report the malformed message.
+            // The message is malformed. Do not reject it here; the protobuf decoder will report the error.
             return None;
         };
         rest = after;

@@ -237,7 +237,7 @@ pub enum ProposeError {
     #[error("the replicated log's queue of proposals is full; try again later")]
     Full,
 
-    /// Empty entries are reserved for raft.
+    /// The payload is empty. Raft uses empty entries internally, so they cannot be proposed.
     #[error("a proposal must not be empty")]
     Empty,
 

@@ -191,7 +191,8 @@ impl Drop for Events {
         state.is_abandoned = true;
         let events = std::mem::take(&mut state.events);
         drop(state);
-        // This also drops any queued `StateHold`, which wakes its waiter.
+        // Dropping the events also drops any queued `StateHold`, which wakes the log's thread if it is waiting for that
+        // hold.
         drop(events);
         self.channel.freed.notify_one();
     }

@@ -1,6 +1,6 @@
 //! Named steps at which tests check crash safety.
 
-/// Marks a step. Does nothing without the `simulation` feature.
+/// Marks a step at which a test can simulate a crash. Does nothing without the `simulation` feature.
 #[cfg(not(feature = "simulation"))]
 #[inline(always)]
 pub(crate) fn step(_name: &'static str) {}

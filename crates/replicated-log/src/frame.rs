@@ -42,7 +42,8 @@ pub(crate) struct Header {
     pub group: GroupId,
     /// Index and term of the last entry in the state, and the members.
     pub metadata: SnapshotMetadata,
-    /// Index of the last membership change that the members reflect. May exceed `metadata.index`.
+    /// Index of the last membership change that is included in the member list of `metadata`. May exceed
+    /// `metadata.index`.
     pub conf_index: u64,
     pub families: Vec<String>,
 }
@@ -244,8 +245,8 @@ mod tests {
         for frame in [header().encode(), frame, end(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
-                    // A cut between families or before the first record leaves a valid frame; the checksum
-                    // catches that.
+                    // A frame that is truncated between two family names or before its first record still decodes. The
+                    // snapshot's checksum detects that truncation.
                     Ok(Frame::Records(mut read)) => {
                         assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
                     }

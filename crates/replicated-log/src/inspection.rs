@@ -47,7 +47,7 @@ pub enum Content {
     Change(MembershipChange),
     /// The group id, proposed by the first leader.
     Group(GroupId),
-    /// A new leader's first entry.
+    /// The empty entry that a new leader appends at the start of its term.
     Nothing,
 }
 

@@ -18,7 +18,8 @@ use crate::status::{Leadership, Status};
 use crate::transport::{Inbox, Transport};
 use crate::worker::Worker;
 
-/// Handle of a running log. When the last clone is dropped, the log stops after its current round.
+/// Handle of a running log. When the last clone is dropped, the log's thread finishes its current batch of work and
+/// stops.
 #[derive(Debug, Clone)]
 pub struct Log {
     handle: Arc<Handle>,
@@ -92,7 +93,7 @@ impl Log {
     /// The log's records are unreadable or inconsistent.
     pub fn node_id(store: &Store) -> Result<Option<u64>, StartError> {
         let Some(state) = records::load_state(store)? else { return Ok(None) };
-        // Old logs have no node record. They always have a single voter.
+        // Logs of old releases do not store the node id. Such a log has a single voter, which is this node.
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 
@@ -170,7 +171,7 @@ impl Log {
         self.handle.inbox.heard.subscribe()
     }
 
-    /// Returns the log's status after its last round.
+    /// Returns the status that the log's thread published last.
     pub fn status(&self) -> Status {
         self.handle.inbox.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -58,7 +58,8 @@ pub struct Node {
     pub(crate) raw: RawNode<LogStorage>,
     config: Config,
     election: Election,
-    /// A pre-vote request that raft ignored because this node still had a leader.
+    /// A pre-vote request that raft ignored because this node still had a leader. It is processed again if that leader
+    /// is lost.
     ignored: Option<Message>,
     /// This node's proposals that are appended to the log but not committed yet.
     pub(crate) pending: Pending,
@@ -66,16 +67,16 @@ pub struct Node {
     reads: Reads,
     /// The term in which the pending reads were requested.
     reads_term: u64,
-    /// The term of the last `Leader` event, while this node leads.
+    /// The term that was announced in the last `Leader` event, while this node leads.
     leading: Option<u64>,
-    /// The leader in the last `NotLeader` event.
+    /// The leader that was announced in the last `NotLeader` event.
     told_leader: Option<u64>,
     told_removed: bool,
     /// The term in which this node has proposed an id for the group.
     founding: Option<u64>,
     /// Index of the last entry that was delivered to the consumer or is already part of the consumer's state.
     delivered: u64,
-    /// The consumer's applied index.
+    /// Index of the last entry that the consumer has applied to the store.
     applied: u64,
     /// A received snapshot that is being passed to raft.
     arrived: Option<Spool>,
@@ -262,7 +263,8 @@ impl Node {
         mezzo_fault_points::hit!("raft.persisting");
         let written = self.raw.mut_store().persist(entries, ready.hs());
         let unsynced = written.map_err(LogError::Write)?;
-        // If no sync is required, only the commit index changed, which raft can recover.
+        // If raft requires no sync, then only the commit index has changed, and raft can recover that index after a
+        // crash.
         if sync && is_plain {
             self.writes.push_back(Write { number: ready.number(), unsynced, is_begun: false });
         } else if sync {

@@ -73,11 +73,11 @@ mod tests {
         }
         check(&mut pending, (2, 1), None, &[]);
         check(&mut pending, (3, 1), Some(13), &[]);
-        // An entry of term 2 drops all remaining proposals of term 1.
+        // Committing an entry of term 2 drops all remaining proposals of term 1.
         check(&mut pending, (4, 2), None, &[14, 15]);
         check(&mut pending, (5, 4), Some(45), &[]);
         check(&mut pending, (6, 4), Some(46), &[]);
-        // An older leader's entry has taken the index.
+        // An entry from an older leader was committed at the proposal's index, so the proposal is dropped.
         check(&mut pending, (7, 3), None, &[47]);
         assert_eq!(pending.len(), 0);
     }

@@ -14,7 +14,8 @@ use crate::spool::Spool;
 /// Maximum payload size of one proposal. A payload must fit into one message between masters, with room to spare.
 pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 
-/// Maximum number of queued proposals, and of their payload bytes. Never reached while the disk keeps up.
+/// Maximum number of queued proposals, and of their payload bytes. These limits are reached only if the disk cannot
+/// keep up.
 pub const MAX_QUEUED: usize = 65_536;
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 
@@ -77,7 +78,7 @@ pub(crate) struct StateSent {
     pub is_whole: bool,
 }
 
-/// The inputs of one round.
+/// The inputs that the log's thread takes from the queue at once and processes as one round.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     pub proposals: Vec<Proposal>,
@@ -175,7 +176,7 @@ impl Queue {
         true
     }
 
-    /// Queues a command from the consumer, subject to the limit.
+    /// Queues a command from the consumer. Fails if [`MAX_COMMANDS`] commands are already queued.
     pub fn ask(&self, command: Command) -> Result<(), ProposeError> {
         if self.state().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
@@ -183,7 +184,7 @@ impl Queue {
         self.command(command)
     }
 
-    /// Queues a command from the transport. No limit is needed: there are only a few per node.
+    /// Queues a command from the transport. These commands need no limit, because each peer causes only a few.
     pub fn command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state();
         if state.closed {

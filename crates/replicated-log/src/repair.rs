@@ -12,8 +12,8 @@ use crate::records::{
     entry_key,
 };
 
-/// Margin added to the highest known term if the hard state is lost. Agents must never see a term reused, and
-/// any lost term is only slightly higher than the known terms.
+/// Number that is added to the highest known term if raft's hard state (term and vote) is lost. Agents must never see a
+/// term reused. This margin is enough, because a lost term can be only slightly higher than the known terms.
 const TERMS_SKIPPED: u64 = 1000;
 
 /// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts
@@ -39,7 +39,7 @@ pub fn repair(
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
         .unwrap_or(0);
-    // Only contiguous entries can be delivered.
+    // Keep only the entries before the first gap, because entries must be delivered without gaps.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
     let mut kept: BTreeMap<u64, Entry> = run(&sound, start);
     let mut base_index = start;
@@ -98,7 +98,7 @@ pub fn repair(
 pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, term: u64) {
     let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
-    // The old vote belongs to the old group.
+    // Clear the vote, because it was cast in the old group.
     (hard_state.term, hard_state.vote) = (term.max(hard_state.term + 1), raft::INVALID_ID);
     let last = entries.keys().next_back().and_then(|key| key.as_slice().try_into().ok());
     let last = last.map_or(base.index, u64::from_be_bytes);
@@ -138,7 +138,7 @@ fn put_alone(
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
     state.remove(FOUNDERS);
-    // Use a new founding tag too, to reject founders that never learned the old group id.
+    // Also replace the hash of the founders (the founding tag), to reject founders that never learned the old group id.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(MET));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());

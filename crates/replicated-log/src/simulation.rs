@@ -60,7 +60,7 @@ fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
         MessageType::MsgAppendResponse => {
             let base = load::<SnapshotMetadata>(store, BASE)?.unwrap_or_default();
             let members = load::<ConfState>(store, CONF_STATE)?.unwrap_or_default();
-            // A node that is waiting for its first snapshot promises nothing.
+            // A node that is waiting for its first snapshot has no members, and its response acknowledges no entries.
             has_term && message.index <= base.index || members.voters.is_empty()
         }
         _ => has_term,

@@ -29,13 +29,14 @@ pub struct Spool {
     file: BufWriter<File>,
     header: Header,
     families: Vec<&'static str>,
-    /// The checksum state after the header.
+    /// The state of the checksum after the header frame. Verification starts from this state when the file is read
+    /// back.
     head: Checksum,
     checksum: Checksum,
     bytes: u64,
     limit: u64,
     whole: bool,
-    /// A guard that blocks other incoming snapshots.
+    /// A guard that makes this node reject other incoming snapshots while this snapshot exists.
     pub(crate) turn: Option<Arc<()>>,
 }
 
@@ -262,7 +263,7 @@ mod tests {
     use tempfile::TempDir;
 
     const STATE: &str = "state";
-    /// A family that a newer release adds.
+    /// A column family that only a newer release has.
     const LATER: &str = "later";
 
     /// Creates a store with a single-node log.
@@ -296,7 +297,7 @@ mod tests {
     #[test]
     fn transfers_large_values_and_rejects_oversized_keys() {
         let (_dir, store, config) = founded();
-        // Larger than the maximum message size.
+        // The value is larger than the maximum message size, so it must be split across frames.
         let large: Vec<u8> = (0..65 << 20).map(|at: u32| (at % 251) as u8).collect();
         let records = [("a", vec![1; FRAME_BYTES]), ("b", large), ("c", Vec::new())];
         let batch = records

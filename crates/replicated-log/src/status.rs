@@ -33,7 +33,7 @@ pub struct Leadership {
 pub struct Peer {
     pub node_id: u64,
     pub is_voter: bool,
-    /// The last index that the member is known to have persisted.
+    /// Index of the last entry that the member is known to have persisted.
     pub matched: u64,
     /// True if the member responded within the last election timeout.
     pub is_active: bool,

@@ -28,7 +28,8 @@ pub(crate) struct LogStorage {
     founding: Option<FoundingTag>,
     /// Metadata of the last compacted entry; see [`records`].
     base: SnapshotMetadata,
-    /// Stored size of each entry from `base.index + 1` on. The length determines the last index.
+    /// Stored size in bytes of each entry, starting at index `base.index + 1`. The number of sizes determines the index
+    /// of the last entry.
     sizes: VecDeque<u32>,
     /// Sum of `sizes`.
     bytes: u64,
@@ -104,7 +105,7 @@ impl LogStorage {
                     .to_owned(),
             ));
         }
-        // Only committed entries are ever applied or compacted away.
+        // Applied and compacted entries must have been committed, so raise the commit index to cover them.
         storage.hard_state.commit = storage.hard_state.commit.max(applied).max(storage.base.index);
         // Upgrade a log from before multi-node support with a node id and a group id.
         if state.node.is_none() {
@@ -119,7 +120,8 @@ impl LogStorage {
         Ok(storage)
     }
 
-    /// Updates the founding tag from `config`. The bootstrap configuration can be corrected while the log is empty.
+    /// Updates the stored hash of the founders (the founding tag) from `config`. This lets an operator correct the
+    /// bootstrap configuration while the log is empty.
     fn refound(&mut self, config: &Config) -> Result<(), StartError> {
         let founding = config.founding_tag();
         if self.group.is_some() || self.last() > FOUNDING.0 || founding == self.founding {
@@ -447,7 +449,8 @@ fn create(
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
-    // An existing log must not join a new group: it would mistake its own entries for the new leader's.
+    // A node with an existing log must not be a founder of a new group: the node would mistake its old entries for
+    // entries of the new leader.
     let mut founders = config.founders.clone();
     founders.sort_unstable();
     if founders.len() > 1 && founders != state.founders {
@@ -455,7 +458,7 @@ fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), Star
     }
     match state.node {
         Some(found) if found == node_id => Ok(()),
-        // Old single-node logs have no node record.
+        // Single-node logs of old releases do not store the node id, so compare with the only voter.
         None if *voters == [node_id] && state.conf_state.learners.is_empty() => Ok(()),
         Some(found) if config.founders != [node_id] => {
             Err(StartError::OtherNode { found, node_id })

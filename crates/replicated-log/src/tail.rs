@@ -7,7 +7,7 @@ use raft::eraftpb::Entry;
 /// Cache size in encoded bytes: two rounds of maximum size.
 const TAIL_BYTES: u64 = 8 << 20;
 
-/// A contiguous suffix of the log.
+/// The newest entries of the log, without gaps.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     entries: VecDeque<(Entry, u32)>,
@@ -96,7 +96,7 @@ mod tests {
         tail.truncate(7);
         assert_eq!(indexes(&tail, 5, 7, u64::MAX), Some(vec![5, 6]));
         assert_eq!((indexes(&tail, 4, 7, 100), tail.bytes), (None, 20));
-        // Older entries are evicted.
+        // A large entry evicts older entries from the cache.
         push(&mut tail, 7, TAIL_BYTES as u32 - 15);
         assert_eq!(indexes(&tail, 6, 8, u64::MAX), Some(vec![6, 7]));
         push(&mut tail, 8, TAIL_BYTES as u32 + 1);

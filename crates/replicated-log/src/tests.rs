@@ -83,7 +83,7 @@ impl Machine {
         }
     }
 
-    /// Drops applied entries if the log has grown beyond its size.
+    /// Compacts the applied entries if the log has grown beyond its size limit.
     fn compact(&mut self) {
         self.node.applied(self.applied).expect("writes");
         self.node.check_invariants();
@@ -148,7 +148,7 @@ fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     drop(machine);
 
     let machine = Machine::start(dir.path(), u64::MAX);
-    // Tokens do not survive a restart.
+    // Entries that are replayed after a restart have no token, because tokens are not persisted.
     assert_eq!(
         machine.events,
         ["4 in 1 is payload 2 of None", "5 in 1 is payload 3 of None", "leader in 2"]
@@ -221,7 +221,7 @@ fn kept_entries_are_bounded_and_unapplied_ones_are_always_kept() {
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
 
-    // After a full compaction, the first entry is the new leader's empty entry.
+    // After all entries were compacted, the log begins with the empty entry that the new leader appends.
     let mut machine = Machine::start(dir.path(), 1000);
     assert_eq!(machine.events, ["leader in 2"]);
     machine.propose(600);
@@ -246,7 +246,7 @@ fn log_length(dir: &Path) -> u64 {
 fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 150);
-    // Tokens are sequential, so the next token equals the number delivered.
+    // Tokens count up from 0, so the next proposal's token equals the number of entries delivered so far.
     for delivered in 0..12 {
         machine.propose(delivered);
         let proposed = after_crash(dir.path(), 0);

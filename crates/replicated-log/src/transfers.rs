@@ -15,7 +15,8 @@ pub(crate) struct Transfers {
     /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
     /// up meanwhile, because raft sends the recipient no entries until then.
     running: BTreeSet<u64>,
-    /// The snapshot's minimum index, by recipient. Kept until the recipient has matched that index.
+    /// For each recipient, the lowest index that its snapshot covers. The item is removed once the recipient has
+    /// acknowledged the entries up to that index.
     awaited: BTreeMap<u64, u64>,
     /// The number of attempts and the earliest tick for the next attempt, by recipient.
     begun: BTreeMap<u64, (u32, u64)>,
@@ -62,9 +63,9 @@ impl Transfers {
         *due = self.ticks + wait.min(self.longest_wait_ticks);
     }
 
-    /// Records the end of a transfer. Returns `false` for a duplicate report or an earlier term, which raft
-    /// must not see. After success, the entries that follow the snapshot are kept until the node confirms the
-    /// installation.
+    /// Records the end of a transfer. Returns `false` if the report is a duplicate or belongs to an earlier term; the
+    /// caller must not pass such a report to raft. After a successful transfer, the entries that follow the snapshot
+    /// are kept until the recipient confirms the installation.
     pub fn end(&mut self, to: u64, term: u64, is_whole: bool) -> bool {
         if self.term != term || !self.running.remove(&to) {
             return false;
@@ -128,7 +129,7 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.needed().is_none());
-        // Raft learns of the transfer's end even if the node caught up before.
+        // The end of a transfer must be reported to raft even if the recipient caught up during the transfer.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));

@@ -14,7 +14,8 @@ use crate::records;
 use crate::spool::Spool;
 use crate::status::{Leadership, Status};
 
-/// Maximum number of nodes whose metadata is kept. At the limit, non-members are forgotten.
+/// Maximum number of nodes whose metadata ([`Config::about`]) is kept. At the limit, the metadata of nodes that are not
+/// members is dropped.
 const MAX_HEARD: usize = 8 * MAX_MEMBERS;
 
 /// Carries messages to other nodes. The methods run on the log's thread and must not block.
@@ -47,7 +48,7 @@ pub struct Inbox {
     pub(crate) queue: Arc<Queue>,
     pub(crate) status: Arc<Mutex<Status>>,
     pub(crate) config: Arc<Config>,
-    /// Hash of the founders, if this node was among them.
+    /// Hash of the group's initial members (founders), if this node was among them.
     pub(crate) founding: Option<FoundingTag>,
     /// A random id of this process.
     pub(crate) life: [u8; 16],

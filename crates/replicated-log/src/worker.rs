@@ -77,7 +77,8 @@ impl Worker {
             self.node.campaign()?;
             self.drive()?;
         } else {
-            // No leader is known, so campaign soon. If there is a leader, the other nodes ignore the campaign.
+            // This node knows no leader, so it campaigns soon. If the group does have a leader, the other nodes ignore
+            // the campaign.
             self.retries = RETRIES;
             self.hurry(Duration::ZERO, JITTER);
         }
@@ -127,7 +128,7 @@ impl Worker {
             match command {
                 Command::Read { token } => node.read_index(token, &mut emit),
                 Command::Change { token, change } => {
-                    // Process earlier messages first: they may affect whether the change is allowed.
+                    // Process earlier messages first, because they may affect whether the membership change is allowed.
                     node.drive(&mut emit)?;
                     node.propose_change(token, change, &mut emit);
                 }
@@ -149,10 +150,12 @@ impl Worker {
             }
         }
         node.propose_all(work.proposals, &mut emit);
-        // Tick after the messages, so that a stalled thread sees its leader's heartbeats before timing out.
+        // Advance the clock only after processing the messages. After a stall, this node then sees the leader's
+        // heartbeats before its election timeout expires.
         let ticks = self.clock.passed(at_once);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
-            // Sync before the heartbeat, so that a leader with a hung disk falls silent and is replaced.
+            // Finish the pending sync before sending a heartbeat. A leader with a hung disk then sends no heartbeats
+            // and is replaced.
             node.drive(&mut emit)?;
         }
         for _ in 0..ticks {

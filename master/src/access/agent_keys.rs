@@ -1,7 +1,8 @@
-//! Keys that the leader shares with connected agents.
+//! Signing keys that the leading master shares with connected agents.
 //!
-//! The leader signs tokens for an agent's callers with that agent's key. Each registration gets a new key, so
-//! another machine that registers under the agent's id cannot learn a key that the agent accepts.
+//! The leader issues tokens with which clients call an agent, and signs them with that agent's key. Each registration
+//! gets a new key. Another machine that registers under the agent's id therefore cannot learn a key that the real agent
+//! accepts.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,7 +36,7 @@ impl AgentKeys {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, AgentKey>> {
-        // A panic under the lock cannot leave the map inconsistent.
+        // Ignore lock poisoning: a panic under the lock cannot leave the map inconsistent.
         self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Callers for tests.
+//! Builds `Caller` values for tests.
 
 use std::sync::Arc;
 

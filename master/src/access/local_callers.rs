@@ -1,9 +1,9 @@
-//! Restricts master-level requests from unauthenticated callers to trusted local users.
+//! Restricts backups and membership changes by unauthenticated callers to trusted local users.
 //!
-//! Tasks on a master's machine can reach its port. With a backup, a task could impersonate the master; by
-//! joining as a master, it would get the same data and could become the leader. So among local users only root
-//! and the master's own user may do either. A remote caller may join the cluster if the network is trusted
-//! (`--insecure`), but may not take a backup.
+//! Tasks on a master's machine can reach the master's port. With a backup, a task could impersonate the master. By
+//! joining as a master, a task would get the same data and could become the leader. Among local users, therefore, only
+//! root and the master's own user may take a backup or join. A remote caller may join the cluster if the network is
+//! trusted (`--insecure`), but may not take a backup.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ impl RequestKind {
     }
 }
 
-/// Adds the check to all routes. It applies only to unauthenticated callers.
+/// Adds the check for trusted local users to all routes. The check applies only to unauthenticated callers.
 pub(crate) fn guard(router: Router) -> Router {
     let trusted = TrustedUsers::new(None);
     router.layer(from_fn(move |request, next| pass(trusted, request, next)))

@@ -59,7 +59,8 @@ impl AgentLink for Api {
 /// Stream of the messages that the leader loop sends to one agent.
 struct Outgoing {
     messages: queue::Receiver<MasterToAgent>,
-    /// The reason why a message of the agent was unreadable. It ends the stream, so that the agent can log it.
+    /// Receives the error if a message from the agent could not be read. The stream then ends with that error, so that
+    /// the agent can log it.
     rejection: oneshot::Receiver<Status>,
     principal: Option<String>,
     keys: AgentKeys,

@@ -42,7 +42,7 @@ impl Allocation for Api {
                 return Err(Status::invalid_argument(problem));
             }
         };
-        // An explanation reveals other frameworks, roles and quotas.
+        // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed to view all of them.
         let told = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
         if let Some(hidden) = told.into_iter().find(|action| !caller.may_all(*action)) {
             let principal = caller.name().unwrap_or("anonymous");

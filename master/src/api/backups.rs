@@ -20,7 +20,8 @@ const PIECES: usize = 4;
 
 pub(crate) type BackupPieces = ReceiverStream<Result<BackupPiece, Status>>;
 
-/// Allows one backup at a time, because each pins a store snapshot until its caller has read it.
+/// Runs backups, one at a time. The limit is needed because each backup keeps a snapshot of the store open until the
+/// client has read the whole backup.
 #[derive(Debug, Clone)]
 pub(crate) struct Backups {
     turn: Arc<Semaphore>,
@@ -44,7 +45,7 @@ impl Backups {
             let mut pieces = Pieces { sender, piece: Vec::with_capacity(PIECE_BYTES) };
             if let Err(error) = back_up_running(&store, term, &mut pieces) {
                 let status = Status::internal(mezzo_telemetry::chain(&error).to_string());
-                // The caller may have disconnected.
+                // Ignore the error: the caller may have disconnected.
                 let _ = pieces.sender.blocking_send(Err(status));
             }
         });

@@ -99,7 +99,7 @@ async fn give(
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn script(query: Option<&str>) -> Result<Option<String>, Response> {
     let Some(function) = query_value(query, "jsonp") else { return Ok(None) };
-    // The name becomes part of a script, so prevent code injection.
+    // The callback name becomes part of a script, so allow only harmless characters to prevent code injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
         let message = format!(

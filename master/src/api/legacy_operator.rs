@@ -48,7 +48,7 @@ pub(super) async fn handle(context: Context, path: String, request: Request) -> 
     answer(context, &path, request).await.unwrap_or_else(|refused| refused)
 }
 
-/// Returns the JSON once the read is confirmed as linearizable.
+/// Responds with `json` after a quorum has confirmed that this master is still the leader (a linearizable read).
 async fn decided(context: &Context, json: String, parts: &Parts) -> Result<Response, Response> {
     context.handle.confirm().await.map_err(|gone| unavailable(&gone))?;
     json_or_script(json, parts.uri.query())
@@ -150,7 +150,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         (_, other) => return Err(not_allowed(&["DELETE"], other)),
     };
-    // Operations complete later, on the agent.
+    // Respond with 202 to a resource operation, because the agent applies the operation later.
     let code = if is_operation(&command) { StatusCode::ACCEPTED } else { StatusCode::OK };
     match invoke(&context, command, &caller).await {
         Ok(_) => Ok(code.into_response()),
@@ -181,8 +181,8 @@ pub(super) fn with_array<M: JsonMessage>(
     what: &str,
     array: &[u8],
 ) -> Result<M, Response> {
-    // Check the syntax first, so that the text cannot inject other fields. Keep no elements: only `json::from_slice` limits
-    // its memory.
+    // Check that the text is a valid JSON array first, so that it cannot inject other fields into the message. Discard
+    // the elements in this pass, because only `json::from_slice` limits the memory that they take.
     serde_json::from_slice::<Vec<IgnoredAny>>(array).map_err(|error| malformed(what, &error))?;
     let text = [format!("{{{members}\"{field}\":").as_bytes(), array, b"}"].concat();
     json::from_slice(&text).map_err(|error| malformed(what, &error))
@@ -226,7 +226,8 @@ mod tests {
         }
     }
 
-    /// The attack: an array of tiny elements, which took 160 times its length as a `serde_json::Value`.
+    /// Regression test for a memory exhaustion attack: an array of tiny elements took 160 times its length when it was
+    /// parsed as a `serde_json::Value`.
     #[tokio::test]
     async fn rejects_array_above_memory_limit() {
         let body = Bytes::from(format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(1_000_000)));

@@ -64,10 +64,10 @@ pub(crate) struct Context {
     pub(crate) masters: Masters,
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
-    /// Used for disk checks and backups.
+    /// The master's store, which handlers use to check the free disk space and to take backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,
-    /// Memory that large requests and answers share.
+    /// The memory budget that all large requests and responses share.
     pub(crate) budget: Budget,
     pub(crate) master_info: Arc<v1::MasterInfo>,
     /// Information about this master for `/state`.

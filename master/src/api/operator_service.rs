@@ -33,7 +33,7 @@ const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";
 const LIST: &str = "/mezzo.v1.master.Operator/List";
 const SUBSCRIBE: &str = "/mezzo.v1.master.Operator/Subscribe";
 
-/// A message that is encoded already.
+/// A protobuf message that is already encoded, held as a list of byte chunks.
 #[derive(Debug, Default, Clone)]
 struct Encoded(Vec<Bytes>);
 
@@ -175,8 +175,9 @@ impl ServerStreamingService<Call> for List {
             let make =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.make(make).await.map_err(failed)?;
-            // The response stays in memory until the caller has read it, so charge that memory. Count only the parts
-            // that are not shared with the cache; callers with restricted permissions get their own copy.
+            // The response stays in memory until the caller has read it, so count it against the memory budget. Count
+            // only the parts that are not shared with the cache; callers with restricted permissions get their own
+            // copy.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {

@@ -1,4 +1,5 @@
-//! Builds responses from the view and sends them. Runs outside the leader loop, with limited concurrency.
+//! Builds responses from the view (the read-only copy of the cluster state) and sends them. Runs outside the leader
+//! loop, with limited concurrency.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use super::scheduler_http::{refuse, unavailable};
 use crate::leader::handle::Handle;
 use crate::view::{Answer, View};
 
-/// Maximum bytes of outdated state that slow readers may keep alive: a few copies for a large cluster.
+/// Maximum total bytes of outdated state that slow clients may keep in memory while they read their responses. Enough
+/// for a few copies of a large cluster's state.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
 /// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
 const PACKERS: usize = 4;
@@ -28,8 +30,8 @@ const PACK_PIECE: usize = 64 * 1024;
 /// Maximum number of compressed chunks that are buffered for the connection.
 const PACKED_AHEAD: usize = 4;
 
-/// Limits how many cluster-wide responses are built at once. Waiting requests reuse the encodings of earlier
-/// requests.
+/// Limits how many responses about the whole cluster are built at once. A request that has to wait can then reuse the
+/// encodings that earlier requests have cached.
 static ANSWERS: HeavyWork = HeavyWork::new();
 
 /// Serves reads of the cluster state.
@@ -113,7 +115,7 @@ fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
                 if packer.get_ref().len() >= PACK_PIECE {
                     let full = std::mem::take(packer.get_mut());
                     if sender.blocking_send(Ok(full.into())).is_err() {
-                        // The peer is gone.
+                        // The client has disconnected, so stop compressing.
                         return Err(std::io::ErrorKind::BrokenPipe.into());
                     }
                 }
@@ -122,7 +124,7 @@ fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
         };
         if pack(&mut packer).is_ok() {
             let last = packer.finish().map(Bytes::from);
-            // The peer may be gone.
+            // Ignore the error: the client may have disconnected.
             sender.blocking_send(last).ok();
         }
         drop(turn);

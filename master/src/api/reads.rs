@@ -103,7 +103,7 @@ impl Events {
     }
 }
 
-/// Starts a watch and returns it with its SUBSCRIBED record.
+/// Subscribes to operator events. Returns the subscription and its first record, SUBSCRIBED.
 pub(crate) async fn begin(
     context: &Context,
     caller: Caller,

@@ -38,8 +38,8 @@ const READ_ONLY: [&str; 12] = [
     "/files/debug",
 ];
 
-/// Builds the routes that all terms share: gRPC reflection. This takes milliseconds, which would delay a
-/// failover.
+/// Builds the routes that do not change between leadership terms: gRPC reflection. They are built once at startup,
+/// because building takes milliseconds and would otherwise delay each failover.
 ///
 /// # Errors
 /// The descriptor set does not parse, which indicates a broken build.

@@ -19,8 +19,8 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::Context;
 use crate::leader::handle::{Gone, PendingRequest, Subscription};
 
-/// Maximum number of a client's calls that are in progress or have an unread result. At the limit, reading
-/// pauses.
+/// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
+/// reading calls from that client.
 const CALLS_MAX: usize = 256;
 /// Memory limit for one client's calls in progress, in KiB. At the limit, reading from that client pauses. The limit is
 /// small enough that hundreds of clients fit into the global request budget, so no call has to be rejected. A call
@@ -73,7 +73,7 @@ impl Api {
     }
 }
 
-/// The result of a call, known or pending.
+/// The result of a call, which is either available already or still awaited from the leader loop.
 enum Pending {
     Known(CallResult),
     /// The call is queued for the leader loop.
@@ -140,14 +140,15 @@ async fn read_calls(
         let Ok(Some(request)) = request else { break };
         let received = async {
             let measured = measure(&request)?;
-            // The semaphore is never closed.
+            // Acquiring cannot fail in practice, because the semaphore is never closed.
             let room = Arc::clone(&room).acquire_many_owned(measured.kib()).await;
             let room = room.map_err(|error| Status::internal(error.to_string()))?;
             Ok((measured.decode(&api.context.budget)?, room))
         };
         let (Received { seq, call, task_infos, charge }, room_taken) = match received.await {
             Ok(received) => received,
-            // The framing is intact, so later calls can still be read.
+            // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
+            // reading.
             Err(status) => {
                 if results.send(Pending::Known(refused(&request, &status))).await.is_err() {
                     return;
@@ -185,11 +186,12 @@ struct Received {
 struct Measured {
     seq: u64,
     bytes: Bytes,
-    /// Memory of the decoded call, in bytes.
+    /// Memory that the call will take once it is decoded, in bytes.
     size: usize,
 }
 
-/// Measures a call, with the same checks and messages as the HTTP API.
+/// Computes the memory that a call will take once it is decoded. Applies the same checks and error messages as the HTTP
+/// API.
 fn measure(request: &Bytes) -> Result<Measured, Status> {
     let (seq, bytes) = raw::connect_request(request).map_err(bad)?;
     let size = decoded_size::<Call>(&bytes).map_err(bad)?;

@@ -1,7 +1,7 @@
 //! `POST /api/v1/scheduler`: the v1 HTTP scheduler API, byte for byte as Mesos clients expect it.
 //!
-//! Order of checks, codes and headers: Mesos 1.11, `src/master/http.cpp`. Every record of the event
-//! stream is one chunk of the answer; some clients rely on it.
+//! The order of the checks, the status codes and the headers follow `src/master/http.cpp` of Mesos 1.11. Each record of
+//! the event stream is sent as one HTTP chunk, because some clients rely on that.
 
 #![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
@@ -91,7 +91,7 @@ pub(crate) fn refuse(code: StatusCode, message: String) -> Response {
     (code, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], message).into_response()
 }
 
-/// Answers one POST.
+/// Handles one POST request to the scheduler API.
 pub(crate) async fn handle(context: Context, request: Request) -> Response {
     match answer(context, request).await {
         Ok(response) | Err(response) => response,
@@ -154,8 +154,8 @@ pub(crate) async fn receive(
     read.await.map_err(|refusal| refuse(refusal.status(), refusal.to_string()))
 }
 
-/// Decodes and validates a call. Returns it with its tasks as they were received, and the charge for its memory, to be
-/// kept as long as the call.
+/// Decodes and validates a call. Returns the call, the original bytes of its tasks, and its share of the memory budget.
+/// Keep that share for as long as the call is in memory.
 fn decode(
     budget: &Budget,
     encoding: Encoding,

@@ -1,4 +1,5 @@
-//! `Mesos-Stream-Id`: the names by which HTTP callers refer to their subscription.
+//! Maps the `Mesos-Stream-Id` header, with which an HTTP framework refers to its subscription, to the internal stream
+//! id.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +20,7 @@ struct Named {
 }
 
 impl StreamNames {
-    /// Assigns a name to a stream. Clients require a UUID.
+    /// Generates the `Mesos-Stream-Id` for a stream. The value is a UUID, because clients require that format.
     pub(crate) fn add(&self, stream: StreamId, principal: Option<String>) -> String {
         let name = uuid::Uuid::new_v4().to_string();
         self.lock().insert(name.clone(), Named { stream, principal });
@@ -48,7 +49,7 @@ impl StreamNames {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Named>> {
-        // A panic under the lock cannot leave the map inconsistent.
+        // Ignore lock poisoning: a panic under the lock cannot leave the map inconsistent.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

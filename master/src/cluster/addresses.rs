@@ -114,12 +114,13 @@ impl Masters {
         self.known().format.max(FIRST_FORMAT)
     }
 
-    /// Returns the records that the masters announced themselves, which may be newer than the registry.
+    /// Returns the records (address, release and format) that the masters sent when they connected. They may be newer
+    /// than the records in the registry.
     pub(crate) fn said(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
-            // Masters of Mezzo's first release announce no record, which decodes as an empty record. Keep that record:
-            // after a downgrade it must replace the record of the newer release.
+            // A master of Mezzo's first release sends no record, and the empty bytes decode as an empty record. Keep
+            // the empty record: after a downgrade it must replace the record that the newer release has left.
             let said = MasterRecord::decode(&**about).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..said }
         });
@@ -166,7 +167,7 @@ impl Masters {
         self.known().records.remove(&node_id);
     }
 
-    /// Locks the set of connected peers. Lock order: `known` first.
+    /// Locks the set of connected peers. To avoid a deadlock, code that needs both locks must lock `known` first.
     fn dialled(&self) -> MutexGuard<'_, BTreeSet<u64>> {
         self.shared.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }

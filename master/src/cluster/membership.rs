@@ -10,7 +10,8 @@ use mezzo_replicated_log::{MembershipChange, Status};
 use crate::cluster::addresses::Masters;
 use crate::cluster::membership_requests::MembershipRequests;
 
-/// Retry interval for a rejected or unanswered step. Usually a new master has not caught up yet.
+/// Retry interval for a membership change that was rejected or got no response. The usual cause is a new master that
+/// has not caught up with the log yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One step of a membership change.
@@ -23,9 +24,9 @@ pub(crate) enum Step {
 
 /// Returns the next step from the current membership towards `wanted`.
 ///
-/// New masters are added before any is removed, so that the group does not shrink needlessly. But they are
-/// promoted only after the removals: with dead voters, another vote could raise the quorum above the number of
-/// live masters.
+/// New masters are added as learners before any master is removed, so that the group does not shrink needlessly.
+/// Learners are promoted to voters only after the removals. Otherwise, if some voters are dead, an additional voter
+/// could raise the quorum above the number of live masters.
 pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step> {
     let own = status.leader?;
     if wanted.is_empty() {
@@ -79,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// Node 1 leads.
+    /// Returns the next membership step in a group whose leader is node 1.
     fn step(wanted: &[u64], voters: &[u64], learners: &[u64]) -> Option<Step> {
         let peer = |&node_id: &u64| Peer {
             node_id,

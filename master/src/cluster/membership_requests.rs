@@ -9,7 +9,8 @@ use tokio::sync::{Notify, oneshot, watch};
 
 /// First token for these requests. A token identifies a request to the log; appends and reads use lower tokens.
 const FIRST: u64 = 1 << 63;
-/// Maximum number of tracked requests. Only one is in progress at a time, so the rest are obsolete.
+/// Maximum number of requests whose result is still awaited. Only one request is in progress at a time, so older
+/// requests are obsolete and can be forgotten.
 const WAITING_MAX: usize = 64;
 
 /// Sends requests to the raft group. Clones are cheap and share their state.
@@ -26,7 +27,8 @@ struct Shared {
     changed: Notify,
 }
 
-/// Resolves to the reason if a request is rejected. Otherwise fails once the request is no longer tracked.
+/// Receives the reason if raft rejects the request. If raft does not reject it, the receiver returns an error once the
+/// request is no longer tracked.
 pub(crate) type Refused = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {

@@ -39,7 +39,7 @@ pub(crate) struct NodeIdentity {
     pub(crate) format: u32,
     /// Node ids and addresses of the masters known at startup, including this master.
     pub(crate) founded: Vec<(u64, String)>,
-    /// True if those masters bootstrap the cluster, false if it already existed.
+    /// True if the masters in `founded` bootstrap a new cluster; false if the cluster already existed.
     founds: bool,
 }
 

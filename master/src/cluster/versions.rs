@@ -7,7 +7,7 @@ use mezzo_master_core::OperatorCommand;
 use crate::cluster::addresses::Masters;
 use crate::leader::handle::Handle;
 
-/// Retry interval after a rejection, which means that the disk is full.
+/// Retry interval after the core has refused to record the versions, which happens only when the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Forwards the announced master records whenever they change, until this master loses the leadership.

@@ -58,7 +58,7 @@ impl ZooKeeperRegistration {
         match self {
             Self::Announced(board) if leads => board.lead(),
             Self::Announced(board) => board.follow(),
-            // The contender watches the raft state directly.
+            // Nothing to publish: the contender learns of leadership changes from the raft state directly.
             Self::Competing { .. } => {}
         }
     }
@@ -69,7 +69,7 @@ impl ZooKeeperRegistration {
             Self::Announced(board) => board.close().await,
             Self::Competing { end, competing } => {
                 drop(end);
-                // The task has no result.
+                // Wait until the task has removed the znode. The task returns no result.
                 let _ = competing.await;
             }
         }

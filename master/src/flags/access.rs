@@ -91,7 +91,7 @@ pub struct AccessFlags {
     pub authenticate_agents: Option<bool>,
 }
 
-/// The master's authenticator, TLS acceptor and own identity.
+/// The master's security setup: how it authenticates callers, accepts TLS connections and identifies itself.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(crate) authenticator: Option<Authenticator>,
@@ -173,7 +173,8 @@ impl AccessFlags {
     }
 }
 
-/// Realms that require authentication: those of Mesos, plus agents and masters.
+/// Records for each authentication realm whether callers must authenticate. The realms are those of Mesos, plus realms
+/// for agents and masters.
 #[derive(Debug, Clone, Copy)]
 struct Closed {
     readonly: bool,
@@ -206,7 +207,8 @@ impl Closed {
             .map(|(service, _)| service);
         let (name, is_closed) = match service {
             Some("mezzo.replicated_log.v1.ReplicatedLog") if self.masters => return Realm::Peers,
-            // `local_callers` checks these requests, as in a cluster without authentication.
+            // Masters need not authenticate here. The `local_callers` module still checks their requests, as in a
+            // cluster without authentication.
             Some("mezzo.replicated_log.v1.ReplicatedLog") => return Realm::Open,
             Some("mezzo.internal.v1.AgentLink") => ("mezzo-master-agent", self.agents),
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),

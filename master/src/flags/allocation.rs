@@ -51,8 +51,8 @@ pub struct AllocationFlags {
     )]
     pub fair_sharing_excluded_resource_names: Vec<String>,
 
-    /// Minimum size of an offer, as alternatives of which one must be met. A framework can override it for its
-    /// roles.
+    /// Minimum size of an offer, as a list of alternatives. An offer must contain the resources of at least one
+    /// alternative. A framework can override the list for its roles.
     #[arg(long, alias = "min_allocatable_resources", value_name = "RESOURCES|…", default_value = "cpus:0.01|mem:32", value_parser = alternatives)]
     pub min_allocatable_resources: Alternatives,
 

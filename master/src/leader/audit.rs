@@ -10,7 +10,7 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_proto::v1::{FrameworkInfo, TaskInfo};
 use prost::Message as _;
 
-/// Observes the core's inputs and effects.
+/// Writes the audit log of frameworks' actions by observing the core's inputs and effects.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     /// Subscriptions that have no response yet.
@@ -21,7 +21,8 @@ impl Audit {
     pub(crate) fn input(&mut self, input: &Input) {
         match input {
             Input::Subscribe { stream, call, principal } => {
-                // Without authentication the claimed principal is used, for the ACLs as well.
+                // If the framework did not authenticate, log the principal that it claims. The ACLs use that principal
+                // too.
                 let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
                 let claimed = info.and_then(|info| info.principal.as_deref());
                 let principal = principal.as_deref().or(claimed);

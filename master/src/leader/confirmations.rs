@@ -27,7 +27,8 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// Last log position whose changes were in the view when the round began. The readers wait for its commit.
+    /// The log position of the last change that was in the view when this confirmation round began. The round's readers
+    /// wait until that position is committed.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,
@@ -73,7 +74,7 @@ impl Confirmations {
         let certain = |round: &Round| round.confirmed && round.promised <= self.committed;
         while self.rounds.front().is_some_and(certain) {
             for reader in self.rounds.pop_front().into_iter().flat_map(|round| round.readers) {
-                // The reader may have disconnected.
+                // Ignore the error: the reader may have disconnected.
                 reader.send(()).ok();
             }
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Minimum number of tracked callers before idle callers are forgotten.
+/// Callers without waiting messages are forgotten only when more than this number of callers is tracked.
 const IDLE_MAX: usize = 1024;
 
 /// The waiting messages of all callers.
@@ -18,8 +18,8 @@ pub(crate) struct FairQueue<C, M> {
     callers: HashMap<C, Queue<M>>,
     /// Callers with waiting messages, ordered by the processing time that they have used.
     waiting: BTreeSet<(Duration, C)>,
-    /// Virtual time: the time used by the caller that was served last. New and idle callers start here, so they
-    /// cannot accumulate credit.
+    /// The virtual time of fair queueing: the processing time used by the caller that was served last. New and idle
+    /// callers start from this value, so that they cannot save up credit while they are idle.
     reached: Duration,
     /// When `callers` grows beyond this size, the callers without waiting messages are removed from it.
     crowded: usize,
@@ -66,7 +66,7 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
         Some((caller, message))
     }
 
-    /// Charges a message's processing time to its caller.
+    /// Adds the time that a message took to process to the total of its caller.
     pub(crate) fn charge(&mut self, caller: C, took: Duration) {
         let Some(queue) = self.callers.get_mut(&caller) else { return };
         let before = queue.used;

@@ -42,7 +42,8 @@ pub(crate) enum Message {
         answer: oneshot::Sender<Result<Answer, Refusal>>,
         input: Input,
     },
-    /// Answered once the visible state is committed and the leadership is confirmed.
+    /// Asks for a linearizable read. The loop replies once all changes in the view are committed and a quorum has
+    /// confirmed the leadership.
     Confirm(oneshot::Sender<()>),
 }
 
@@ -119,7 +120,7 @@ impl Handle {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Opens a subscription. Events come on the receiver until it closes.
+    /// Opens a framework's subscription. Its events arrive on the subscription's receiver until the stream closes.
     pub(crate) async fn subscribe(
         &self,
         call: Call,
@@ -160,7 +161,7 @@ impl Handle {
         self.begin_call(stream, call, task_infos).await?.answer().await
     }
 
-    /// Queues a call without waiting for its result, so that calls can be pipelined.
+    /// Queues a call without waiting for its result, so that a client can have several calls in progress.
     pub(crate) async fn begin_call(
         &self,
         stream: Option<StreamId>,
@@ -263,7 +264,8 @@ impl Handle {
         Ok(Link { messages: receiver, sender })
     }
 
-    /// Sends an input from a spawned task. For destructors, which cannot wait for channel capacity.
+    /// Sends an input to the leader loop from a newly spawned task. Used in destructors, which cannot wait for space in
+    /// the channel.
     fn send_later(inbox: &mpsc::Sender<Message>, input: Input) {
         let inbox = inbox.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {

@@ -58,7 +58,7 @@ impl Inbox {
         if let Some(message) = self.try_recv() {
             return Some(message);
         }
-        // Both channels close together, with the last handle.
+        // Both channels close at the same time, when the last `Handle` is dropped.
         tokio::select! {
             message = self.calls.recv() => {
                 self.file(message?);
@@ -83,7 +83,7 @@ impl Inbox {
         }
     }
 
-    /// Charges the processing time of the last message to its sender.
+    /// Adds the processing time of the last message to its sender's total in the fair queue.
     pub(crate) fn charge(&mut self, took: Duration) {
         if let Some(caller) = self.last.take() {
             self.fair_queue.charge(caller, took);

@@ -27,7 +27,7 @@ use crate::registry::standby::Standby;
 use crate::server::Role;
 use crate::view::MasterFacts;
 
-/// State that all terms share.
+/// State of the master that outlives a single term as the leader.
 #[derive(Debug)]
 pub(crate) struct SharedState {
     pub(crate) flags: Flags,
@@ -138,11 +138,12 @@ impl Leadership {
         let leading = tokio::spawn(leader.run(notices, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api));
         let led = leading.await;
-        // New requests now find no leader. Open streams were closed with the loop.
+        // From here on, new requests are told that no leader is known. Open streams were already closed when the loop
+        // ended.
         role.send_replace(Role::Following { leader: None });
         drop(helpers);
         match led {
-            // The process is stopping, so do not wait for the apply task.
+            // The process is stopping, so abort the task that applies committed entries instead of waiting for it.
             Ok(Ok(())) if *stop.borrow() => {
                 applying.abort();
                 Err(MasterError::Stopped)

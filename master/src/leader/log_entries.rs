@@ -16,10 +16,10 @@ use mezzo_replicated_log::MAX_PAYLOAD_BYTES;
 use mezzo_types::Position;
 use prost::Message;
 
-/// Size at which an entry takes no further command.
+/// Size in bytes above which no further command is added to a log entry.
 const ENTRY_BYTES: usize = COMMAND_BYTES_MAX;
 
-/// Upper bound on the protobuf tags and lengths around a list element or a command.
+/// Maximum number of bytes that protobuf's tags and lengths add to one list element or command.
 const FRAME_BYTES: usize = 16;
 
 /// Checks that every entry fits into the log. An entry is either at most `ENTRY_BYTES` long or consists of a single
@@ -146,8 +146,8 @@ fn agent_put(command: &Command) -> Option<&str> {
     }
 }
 
-/// Splits a list into several commands. Returns `None` if the command must be atomic or a single element is too
-/// large.
+/// Splits a command that holds a long list into several commands that each fit into a log entry. Returns `None` if the
+/// command must be atomic, or if a single element is too large.
 fn cut(command: Command) -> Option<Vec<Command>> {
     let parts: Vec<Kind> = match command.command? {
         Kind::PlaceTasks(PlaceTasks { placements }) => {

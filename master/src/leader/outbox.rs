@@ -37,7 +37,7 @@ impl Destination {
 pub(crate) struct Outbox<M> {
     committed: Position,
     waiting: HashMap<Destination, VecDeque<(Position, M)>>,
-    /// Waiting destinations, by the position that their first message depends on.
+    /// Destinations that have waiting messages, keyed by the log position that their first message waits for.
     heads: BTreeMap<Position, Vec<Destination>>,
 }
 

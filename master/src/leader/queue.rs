@@ -9,11 +9,11 @@ use tokio::sync::Notify;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
     pub(crate) messages: usize,
-    /// Total size in bytes. An empty queue also accepts one larger message.
+    /// Maximum total size of the messages in bytes. As an exception, an empty queue accepts one message that is larger.
     pub(crate) bytes: usize,
 }
 
-/// Capacity to which an empty queue shrinks after a burst.
+/// Number of message slots that an empty queue keeps allocated after a burst.
 const KEPT_ROOM: usize = 64;
 
 /// The sending end, which the leader loop holds. After it is dropped, the receiver still gets the queued messages.
@@ -37,7 +37,8 @@ struct Shared<M> {
 
 #[derive(Debug)]
 struct Waiting<M> {
-    /// Messages are boxed: each takes kilobytes inline, and tens of thousands of queues keep spare capacity.
+    /// The messages with their sizes. They are boxed because an inline message takes kilobytes, and each of tens of
+    /// thousands of queues keeps unused slots.
     messages: VecDeque<(usize, Box<M>)>,
     bytes: usize,
     /// True once the sender or the receiver has been dropped.
@@ -97,8 +98,8 @@ impl<M> Sender<M> {
         Full { messages: waiting.messages.len(), bytes: waiting.bytes }
     }
 
-    /// Replaces the backlog with `last` and closes the queue. A slow peer could otherwise hold the memory
-    /// indefinitely.
+    /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are discarded because a
+    /// slow peer could otherwise keep them in memory indefinitely.
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
         let mut waiting = self.shared.lock();
         if !waiting.closed {
@@ -152,7 +153,7 @@ impl<M> Drop for Receiver<M> {
 
 impl<M> Shared<M> {
     fn lock(&self) -> MutexGuard<'_, Waiting<M>> {
-        // A panic under the lock cannot leave the queue inconsistent.
+        // Ignore lock poisoning: a panic under the lock cannot leave the queue inconsistent.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -23,10 +23,10 @@ struct RateLimit {
     capacity: Option<u64>,
 }
 
-/// Reads the flag: JSON, or the file that holds it.
+/// Parses the flag's value, which is either JSON or the path of a JSON file.
 ///
 /// # Errors
-/// One sentence that names the field, its value and the rule.
+/// Returns a message that names the invalid field, its value and the rule.
 pub(crate) fn rate_limits(text: &str) -> Result<CallRates, String> {
     json_or_file(text, parse)
 }

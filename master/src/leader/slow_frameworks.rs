@@ -12,7 +12,8 @@ use crate::leader::queue::Full;
 /// disconnected.
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
-/// Bytes of events sent between two checks of the total. A check visits every framework.
+/// The total size of all event queues is checked each time this many bytes of events have been queued. It is not
+/// checked more often because a check visits every framework.
 const MEASURED_EVERY: usize = 16 << 20;
 
 /// Returns whether the event comes from an agent and can safely be dropped: executor messages are best effort, and

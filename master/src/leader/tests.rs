@@ -54,7 +54,7 @@ fn recovered_settings_are_visible_immediately() {
 #[test]
 fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     let (mut leader, _) = leader(&Registry::default());
-    // All events share these bytes.
+    // All events share this one buffer, so that the test itself needs little memory.
     let data = Bytes::from(vec![0; 3 << 20]);
     let mut readers = Vec::new();
     let mut deliver = |stream, data| {
@@ -72,7 +72,7 @@ fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     }
     assert!(leader.streams.contains_key(&modest));
     let waiting = leader.streams.values().map(|events| events.waiting().bytes).sum::<usize>();
-    // The total is checked after every 16 MiB.
+    // The total is checked only after every 16 MiB of events, so it can exceed the limit of 256 MiB by that much.
     assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
     let told = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();
@@ -82,7 +82,8 @@ fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     assert_eq!(disconnected, 401 - leader.streams.len(), "each is told why");
 }
 
-/// Otherwise an agent could end the subscription of any framework by flooding it with executor messages.
+/// Executor messages and status updates are dropped when a framework's queue is half full. Otherwise an agent could end
+/// the subscription of any framework by flooding it.
 #[test]
 fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
     let (mut leader, _) = leader(&Registry::default());

@@ -146,7 +146,7 @@ fn read_framework(
     ] {
         let mut all = 0;
         for (number, count) in (0..).zip(of) {
-            // Type 0 is UNKNOWN.
+            // Skip type number 0, which is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
             all += count.get();
             readings.counter(format!("{prefix}/{name}/{}", kind.to_lowercase()), count.get());

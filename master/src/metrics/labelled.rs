@@ -42,7 +42,7 @@ pub(super) fn framework(
         ("master_framework_operations", &counts.operations()[..], operation_name),
     ] {
         for (number, count) in (0..).zip(of) {
-            // Type 0 is UNKNOWN.
+            // Skip type number 0, which is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
             families.counter(family, &labels.with([("type", kind)]), count.get() as f64);
         }

@@ -14,13 +14,15 @@ const NEVER: [&str; 8] = [
     "master/dropped_messages",
     // Sent only by pre-v1 drivers; v1 frameworks close their stream instead.
     "master/messages_deactivate_framework",
-    // Callers do not authenticate by messages.
+    // Mesos counts its SASL authentication messages here. Mezzo authenticates the HTTP or gRPC request instead.
     "master/messages_authenticate",
-    // Agents report their resources when they register, and changes through operations.
+    // Mezzo has no such message: agents report their resources when they register, and report later changes as results
+    // of operations.
     "master/messages_update_slave",
     // A new agent at the same address does not remove the old agent, which times out instead.
     "master/slave_removals/reason_registered",
-    // Always 0 in Mesos too, which now marks agents unreachable instead.
+    // These three counters are always 0 in Mesos too, because Mesos now marks agents unreachable instead of shutting
+    // them down.
     "master/slave_shutdowns_scheduled",
     "master/slave_shutdowns_completed",
     "master/slave_shutdowns_canceled",
@@ -118,7 +120,7 @@ fn read_operations(statistics: &Statistics, readings: &mut Readings) {
     let mut all = [0; OPERATION_STATES.len()];
     for number in (1..).take(OPERATION_TYPES - 1) {
         let Ok(kind) = OperationType::try_from(number) else { continue };
-        // The task metrics cover launches.
+        // Skip launch operations, which the task metrics already count.
         if matches!(kind, OperationType::Launch | OperationType::LaunchGroup) {
             continue;
         }

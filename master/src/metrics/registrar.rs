@@ -68,7 +68,7 @@ struct Size {
 #[derive(Debug, Default)]
 struct SizeState {
     bytes: Option<u64>,
-    /// Start of the latest measurement.
+    /// Time at which the latest measurement of the registry's size started.
     since: Option<Instant>,
     reading: bool,
 }

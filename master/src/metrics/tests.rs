@@ -79,7 +79,7 @@ impl Rig {
         let call = Box::new(call);
         self.input(Input::Subscribe { stream: StreamId(2), call, principal: None });
         while let Some(due) = self.core.poll_timeout() {
-            // The offer comes within milliseconds.
+            // The offer is due within milliseconds, so stop at the first timer that is further away.
             if due > self.clock.now().plus(Duration::from_millis(100)) {
                 break;
             }
@@ -235,7 +235,7 @@ fn messages_and_frameworks_are_counted() {
         assert!(text.lines().any(|held| held == line), "{line} is not in:\n{text}");
     }
     assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
-    // Above the limit, all frameworks are omitted.
+    // With more frameworks than the limit (here 0), no per-framework metrics are reported.
     assert!(rig.view.framework_figures(0).is_empty());
 }
 

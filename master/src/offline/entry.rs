@@ -16,7 +16,7 @@ pub struct EntryLine {
     pub term: u64,
     /// True if the entry has been applied to the registry.
     pub applied: bool,
-    /// Commands by name with the ids that they are about, separated by `; `.
+    /// The entry's commands, separated by `; `. Each is shown as its name and the ids of the objects that it changes.
     pub what: String,
 }
 

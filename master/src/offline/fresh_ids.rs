@@ -7,10 +7,11 @@
 use mezzo_proto::storage::v1::Counters;
 use mezzo_types::Now;
 
-/// Number of master ids to skip. It is small because few masters ever join and people type these ids.
+/// Number of master node ids to skip after a restore or recovery. The number is small because few masters ever join,
+/// and because operators have to type these ids.
 const MASTERS_SKIPPED: u64 = 10;
 
-/// Number of ids or terms to skip if the clock is behind a known number.
+/// Number of ids or terms to skip beyond the highest known number, if the number derived from the clock is not higher.
 const SKIPPED: u64 = 1000;
 
 #[derive(Debug, Clone, Copy)]

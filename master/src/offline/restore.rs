@@ -112,8 +112,8 @@ mod tests {
     use crate::offline::stored::Stored;
     use crate::registry::store::RegistryStore;
 
-    /// A format 1 backup in hexadecimal. Never change it, because users keep such files; add a file for each
-    /// new format. `MEZZO_RECORD=1` writes a missing file.
+    /// Path of a backup in format 1, stored as hexadecimal text. Never change that file, because users keep backups in
+    /// this format; add a file for each new format. `MEZZO_RECORD=1` writes a missing file.
     const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
     /// Strips the timestamp and the checksum, which differ between backups.

@@ -75,7 +75,7 @@ pub(crate) fn take(
         META if key == MAINTENANCE_KEY => registry.maintenance = PutMaintenance::decode(value)?,
         META if key == COUNTERS_KEY => registry.counters = Counters::decode(value)?,
         META if key == FORMAT_KEY => registry.format = PutFormat::decode(value)?,
-        // Ignore the applied index and keys from newer releases.
+        // Ignore the other keys: the applied index, and keys that a newer release has added.
         _ => {}
     }
     Ok(())

@@ -92,7 +92,7 @@ pub(crate) struct Replica {
     membership: MembershipRequests,
     /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// True if this master has stopped leading while raft still considers it the leader.
+    /// True if this master has stopped acting as the leader, although raft still considers it the leader.
     stranded: bool,
 }
 
@@ -326,7 +326,8 @@ impl Replica {
                     self.leader = leader;
                     return Ok(self);
                 }
-                // Messages that depend on the entry are never sent; the next leader's state is authoritative.
+                // The entry will never be committed, so step down. Messages that wait for the entry are never sent, and
+                // clients continue from the next leader's state.
                 Some(LogEvent::Dropped { reason, .. }) => {
                     tracing::warn!(
                         %reason,
@@ -388,7 +389,8 @@ fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     if counters.cluster_id.is_empty() {
         counters.cluster_id = uuid::Uuid::new_v4().to_string();
     }
-    // Release and format are persisted later, once all masters understand those fields.
+    // Write only the node id and address now. The master's release and registry format are persisted later, once all
+    // masters understand those fields.
     let own = MasterRecord {
         node_id: node.node_id,
         address: node.address.clone(),

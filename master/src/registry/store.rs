@@ -171,7 +171,7 @@ impl RegistryStore {
     }
 
     /// Records the registry's format in the store's format marker, and fails if this master does not support that
-    /// format. The marker must be set here because installing a snapshot or repairing a store does not set it.
+    /// format. The marker must be set here, because neither installing a snapshot nor repairing a store sets it.
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {

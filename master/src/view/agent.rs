@@ -1,4 +1,4 @@
-//! An agent in the view.
+//! An agent's entry in the view, the copy of the cluster state that serves reads.
 
 use std::sync::{Arc, OnceLock};
 
@@ -240,7 +240,8 @@ impl Entry for Arc<AgentEntry> {
                 let facts = &self.facts;
                 let encoded = facts.encoded.get_or_init(|| facts.to_proto().encode_to_vec().into());
                 scratch.extend_from_slice(encoded);
-                // Append only the repeated fields; the required fields are already set.
+                // Append only the allocated and offered resources (fields 8 and 9). The cached encoding already has all
+                // other fields.
                 let load = &self.load;
                 for (number, sum) in [(8, &load.allocated), (9, &load.offered)] {
                     put_resources(scratch, number, &sum.total());

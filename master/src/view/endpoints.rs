@@ -222,7 +222,7 @@ fn master_fields(
     if let Some(domain) = &info.domain {
         object.message("domain", domain);
     }
-    // Only the leader serves this endpoint.
+    // Report this master as the leader, because only the leader serves this endpoint.
     object.text("leader", info.pid.as_deref().unwrap_or_default());
     object.object("leader_info", |leader| {
         leader.text("id", &info.id);

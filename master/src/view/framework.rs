@@ -1,4 +1,4 @@
-//! A framework in the view, with its tasks, executors and offers.
+//! A framework's entry in the view, with its tasks, executors and offers.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub(super) struct FrameworkEntry {
     /// Ring buffer of completed tasks. Once it is full, `next_completed` is the index of the oldest.
     pub(super) completed: Pages<TaskEntry>,
     pub(super) next_completed: usize,
-    /// Size of the ended tasks.
+    /// Total size of the framework's completed tasks, in bytes.
     pub(super) completed_bytes: usize,
     pub(super) executors: Pages<Arc<get_executors::Executor>>,
     pub(super) offers: Pages<Arc<OfferEntry>>,
@@ -60,7 +60,7 @@ pub(crate) struct FrameworkFigures {
     pub(crate) id: FrameworkId,
     pub(crate) name: String,
     pub(crate) subscribed: bool,
-    /// Resources of its tasks, executors and offers.
+    /// Resources that the framework holds in tasks, executors and offers.
     pub(crate) held: Quantities,
     /// Task counts, indexed by state. Only non-terminal states are meaningful.
     pub(crate) tasks: [u64; 14],

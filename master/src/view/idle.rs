@@ -1,4 +1,5 @@
-//! Tracks unused encodings so that they can be evicted. In a large cluster they take hundreds of megabytes.
+//! Tracks which cached encodings of the view are unused, so that they can be evicted. In a large cluster these
+//! encodings take hundreds of megabytes.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use super::pages::{FORMS, Form};
 /// Time after which an unused encoding is evicted; longer than usual polling intervals.
 pub(super) const IDLE: Duration = Duration::from_secs(60);
 
-/// Time of the last request for each cached form.
+/// For each output format ([`Form`]), the time at which a response in that format was last requested.
 #[derive(Debug, Default)]
 pub(super) struct Asked(Mutex<[Option<Instant>; FORMS]>);
 
@@ -18,7 +19,7 @@ impl Asked {
         asked[form as usize] = Some(Instant::now());
     }
 
-    /// Returns the forms that were not requested within `idle`, and stops tracking them.
+    /// Returns the output formats that were not requested within `idle`, and stops tracking them.
     pub(super) fn take_idle(&self, idle: Duration) -> Vec<Form> {
         let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let forms = [Form::Protobuf, Form::Json, Form::Legacy, Form::Summary, Form::Full];

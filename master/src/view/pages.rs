@@ -9,9 +9,10 @@ use bytes::Bytes;
 
 use super::scan::put_head;
 
-/// Entries per page: few enough to re-encode cheaply, enough to justify a separate write.
+/// Number of entries per page. A page is small enough to encode again cheaply after a change, and large enough to be
+/// worth its own write to the socket.
 const PAGE: usize = 64;
-/// Pages per node.
+/// Number of pages per inner node of the two-level tree.
 const NODE: usize = 64;
 
 /// Output format of an entry.
@@ -47,7 +48,7 @@ pub(super) struct Page<T> {
 }
 
 impl<T: Clone> Clone for Page<T> {
-    /// Omits the cached encodings, because the writer is about to change the copy.
+    /// Copies the entries but not the cached encodings, because a page is cloned only when it is about to change.
     fn clone(&self) -> Self {
         Page::new(self.entries.clone())
     }
@@ -198,7 +199,7 @@ impl<T: Clone> Pages<T> {
         self.nodes.iter().flat_map(|node| &node.pages)
     }
 
-    /// Evicts the cached encodings of one form.
+    /// Evicts the cached encodings in one output format.
     pub(super) fn forget(&self, form: Form) {
         for page in self.pages() {
             let mut encoded = page.encoded.lock().unwrap_or_else(PoisonError::into_inner);
@@ -290,7 +291,7 @@ mod tests {
                 prop_assert_eq!(pages.len(), model.len());
             }
             held.push((pages.clone(), model));
-            // Earlier clones keep their entries and encodings.
+            // Check that later changes have not affected the entries and encodings of earlier clones.
             for (pages, model) in held {
                 prop_assert_eq!(pages.iter().map(|n| n.0).collect::<Vec<_>>(), model.clone());
                 let expected: Vec<String> = model.iter().map(u32::to_string).collect();

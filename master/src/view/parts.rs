@@ -6,7 +6,7 @@ use super::pages::{Entry, Form, Pages};
 use super::scan::{put_head, put_varint};
 use mezzo_legacy_json::text;
 
-/// Smaller chunks are merged, to save writes.
+/// Chunks below this size in bytes are merged, to reduce the number of writes.
 const SMALL: usize = 2048;
 
 /// Builder of a response.

@@ -132,7 +132,7 @@ impl Snapshot {
     /// Splits a response into one or more `Response` messages, each with the next part of the list.
     pub(crate) fn pieces(&self, read: Read) -> Vec<Answer> {
         if matches!(read, Read::State | Read::Roles) {
-            // These nested messages cannot be split at field boundaries.
+            // Send these responses as one message: their lists are inside nested messages, which cannot be split.
             return vec![self.response(read, Encoding::Protobuf)];
         }
         let (number, _) = read.field();
@@ -144,7 +144,7 @@ impl Snapshot {
         };
         let mut pieces = Vec::new();
         let mut content = Answer::default();
-        // Each part consists of whole fields.
+        // Each chunk consists of whole protobuf fields, so a message may end after any chunk.
         for part in self.protobuf(read).parts {
             content.bytes += part.len();
             content.parts.push(part);
@@ -218,7 +218,7 @@ impl Snapshot {
                 parts.list("completed_tasks", Form::Json, self.shelves(|of| &of.completed));
             }
             Read::Agents => {
-                // As in all messages, Mezzo's extension fields appear only in protobuf.
+                // The JSON omits Mezzo's extension fields. As in all messages, they appear only in protobuf.
                 let Agents { registered, recovered, .. } = &self.agents;
                 parts.list("agents", Form::Json, [registered]);
                 parts.list("recovered_agents", Form::Json, [recovered]);
@@ -242,7 +242,7 @@ impl Snapshot {
         parts.literal("}");
     }
 
-    /// Evicts the cached encodings of one form.
+    /// Evicts the cached encodings in one output format.
     pub(super) fn forget(&self, form: Form) {
         let Agents { registered, recovered, unreachable, gone } = &self.agents;
         for agents in [registered, recovered, unreachable, gone] {
@@ -260,7 +260,7 @@ impl Snapshot {
         }
     }
 
-    /// Builds temporary pages; completed frameworks are too few to need a cache.
+    /// Returns the completed frameworks as a temporary paged list. There are too few of them to need cached encodings.
     fn completed_pages(&self) -> Pages<Arc<FrameworkEntry>> {
         self.completed.iter().cloned().collect()
     }

@@ -32,12 +32,12 @@ const EVENTS_MAX: usize = 1 << 19;
 pub(crate) struct HistoryLimits {
     pub(crate) completed_frameworks: usize,
     pub(crate) completed_tasks_per_framework: usize,
-    /// Size of all ended tasks together.
+    /// Maximum total size of all completed tasks, in bytes.
     pub(crate) completed_tasks_bytes: usize,
 }
 
-/// Enough for 50 completed and 150 active frameworks with 1000 typical completed tasks each. Cached encodings
-/// take several times as much.
+/// Default limit on the total size of completed tasks. Enough for 50 completed and 150 active frameworks with 1000
+/// typical completed tasks each. The cached encodings of these tasks take several times as much memory.
 const HISTORY_BYTES_MAX: usize = 64 << 20;
 
 impl Default for HistoryLimits {
@@ -58,7 +58,7 @@ pub(super) struct State {
     framework_index: HashMap<FrameworkId, FrameworkIndex>,
     /// Completed frameworks, oldest first.
     pub(super) completed: VecDeque<Arc<FrameworkEntry>>,
-    /// Size of the ended tasks of all frameworks.
+    /// Total size of the completed tasks of all frameworks, in bytes.
     history_bytes: usize,
     pub(super) agents: Agents,
     agent_index: HashMap<AgentId, (AgentList, usize)>,
@@ -202,7 +202,7 @@ impl State {
             ViewChange::OperationRemoved(uuid) => self.remove_operation(&uuid.value),
             ViewChange::Weights(weights) => self.weights = Arc::new(weights),
             ViewChange::Quotas(quotas) => self.quotas = Arc::new(quotas),
-            // `OperatorSettings` keeps the maintenance state.
+            // Nothing to do here: `OperatorSettings` stores the maintenance state.
             ViewChange::Maintenance { .. } => {}
         }
     }
@@ -213,7 +213,7 @@ impl State {
         }
         self.last_event += 1;
         if self.events.len() >= EVENTS_MAX {
-            // Subscribers detect the gap in the sequence numbers.
+            // Drop the unpublished events. Subscribers notice the gap in the sequence numbers and are disconnected.
             self.events.clear();
         }
         self.events.push(Arc::new(EventCell::new(event_data)));
@@ -225,7 +225,7 @@ impl State {
     }
 }
 
-/// Changes an agent's load, whether or not the agent is in the view.
+/// Changes an agent's [`Load`] (allocations, offers and task counts), whether or not the agent is in the view.
 fn with_load(
     agents: &mut Agents,
     index: &HashMap<AgentId, (AgentList, usize)>,

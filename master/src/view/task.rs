@@ -1,4 +1,5 @@
-//! A task in the view. It is stored encoded, which takes a tenth of the memory.
+//! A task's entry in the view. The task is stored as encoded protobuf, which takes a tenth of the memory of the decoded
+//! task.
 
 use std::borrow::Cow;
 use std::ops::Range;

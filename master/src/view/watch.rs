@@ -21,14 +21,14 @@ use super::snapshot::{Read, Snapshot};
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Batching interval, plus an increment per subscriber. A batch costs one write per subscriber, and a thousand
-/// writes take almost ten milliseconds.
+/// Interval at which events are published in batches. The next constant is added once per subscriber, because a batch
+/// costs one write per subscriber, and a thousand writes take almost ten milliseconds.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
 /// Maximum number of events per batch. The task yields between batches.
 const BATCH_EVENTS: usize = 4096;
-/// Largest batch whose events are sent as separate HTTP chunks. Some clients expect one record per chunk; they
-/// could not keep up with larger batches anyway.
+/// Maximum number of events in a batch for which each event is sent as its own HTTP chunk. Some clients expect one
+/// record per chunk. Larger batches are joined, because those clients could not keep up with them anyway.
 const SINGLE_EVENTS: usize = 8;
 /// Size of the event buffer for lagging subscribers. All subscribers share it.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
@@ -161,7 +161,8 @@ impl View {
     pub(crate) async fn pass_on(self) {
         let mut sweeps = interval_at(Instant::now() + IDLE, IDLE);
         loop {
-            // `Notify` stores a permit, so no wake-up is lost. A late sweep is harmless.
+            // Both arms are cancel-safe: `Notify` stores a permit, so no wake-up is lost, and it does no harm if unused
+            // encodings are evicted late.
             tokio::select! {
                 () = self.hub.noted.notified() => {}
                 _ = sweeps.tick() => {
@@ -229,7 +230,7 @@ impl View {
                 "too many subscribers of operator events; closing the oldest subscription of the \
                  principal that has the most subscriptions"
             );
-            // `Notify` stores the permit until the subscriber polls it.
+            // The notification is not lost if the subscriber is busy: `Notify` stores it until the subscriber polls.
             surplus.cut.notify_one();
         }
         let snapshot = {
@@ -282,7 +283,7 @@ pub(crate) struct Watch {
     newest: watch::Receiver<u64>,
     beats: Interval,
     cut: Arc<Notify>,
-    /// True if events must not be joined into one chunk.
+    /// True if each event must be returned separately, as gRPC needs, instead of being joined with other events.
     singly: bool,
 }
 

@@ -26,8 +26,8 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 #[cfg(feature = "zookeeper")]
 const FIRST_LOOK: Duration = Duration::from_secs(10);
 
-/// Time for which ZooKeeper must name a different leader before a connected client switches. Meanwhile a live
-/// leader can restore its lost znode, and a connection to a dead leader breaks by itself.
+/// Time for which ZooKeeper must name a different leader before a connected client switches to that leader. The delay
+/// lets a live leader recreate its lost znode. If the leader is dead, the client's connection breaks anyway.
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Settings for finding masters.
@@ -67,7 +67,8 @@ struct Inner {
     /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
     #[cfg(feature = "zookeeper")]
     watched: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
-    /// The last successful SRV result. DNS may fail at the same time as the leader.
+    /// The result of the last successful SRV lookup. It is used if a lookup fails, because DNS may be down at the same
+    /// time as the leader.
     #[cfg(feature = "dns")]
     last_srv: Mutex<Vec<Address>>,
 }
@@ -129,7 +130,8 @@ impl Detector {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
                 return self.inner.master_lists(url).await.leader_other_than(known).await;
             }
-            // A ZooKeeper URL from a file is watched only after the first query.
+            // If the ZooKeeper URL comes from an address file, the watch exists only after the first call of
+            // `candidates`.
             let watched = self.inner.watched.lock().await.clone();
             if let Some((_, mut master_lists)) = watched {
                 return master_lists.leader_other_than(known).await;
@@ -190,7 +192,8 @@ impl Inner {
             Locator::ZooKeeper(url) => self.announced(url).await,
             #[cfg(not(feature = "zookeeper"))]
             Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { what: "ZooKeeper" }),
-            // The only caller has already read the address file, so that file names another file.
+            // The caller has already replaced a `file://` locator with the file's content. Another `file://` locator
+            // here means that the file points to a second file.
             Locator::File(path) => Err(DetectError::FileOfFile { path: path.clone() }),
         }
     }

@@ -43,7 +43,7 @@ pub struct ElectionSettings {
     pub settle: Duration,
 }
 
-/// An entry in the ordered list of masters' znodes.
+/// One master in the list of masters, which is ordered by the sequence numbers of their znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     /// The master's address, if its znode contains a valid address.
@@ -69,7 +69,7 @@ pub enum RaftView {
 /// An input to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The order of the znodes, if known.
+    /// The masters in the order of their znodes, or `None` if that order is unknown.
     Order(Option<Vec<Candidate>>),
     Raft(RaftView),
 }
@@ -83,9 +83,9 @@ pub(crate) enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// This node is not first, or is already the leader.
+    /// This master has no reason to campaign: its znode is not first, or it is already the leader.
     Idle,
-    /// This node is first and will campaign at the given time.
+    /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },
     /// A campaign was requested. `is_under_way` is set once raft has started it.
     Asking { until_mono_ns: u64, is_under_way: bool },
@@ -93,7 +93,7 @@ enum State {
     Leaving { until_mono_ns: u64 },
 }
 
-/// The state machine of one contender.
+/// The state machine that decides when one master campaigns for the leadership.
 #[derive(Debug, Clone)]
 pub(crate) struct Election {
     settings: ElectionSettings,
@@ -214,7 +214,7 @@ impl Election {
 
     fn give_up_place(&mut self, now: Now) {
         self.unanswered = 0;
-        // A sole contender keeps its position.
+        // If this master has the only znode, moving the znode to the end would change nothing.
         if self.place.is_some_and(|(_, of)| of > 1) {
             self.effect = Some(Effect::GiveUpPlace);
         }

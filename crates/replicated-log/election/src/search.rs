@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Maximum number of hints followed per round, to end redirect loops.
+/// Maximum number of redirects (hints) that are followed per round. The limit ends redirect loops.
 const MAX_HINTS: usize = 4;
 
 /// The next action of a search.
@@ -26,7 +26,7 @@ pub enum Next {
 #[derive(Debug, Clone)]
 pub struct Search {
     backoff: Backoff,
-    /// True if the next round starts without a backoff.
+    /// True if the next round of connection attempts starts without a backoff delay.
     is_urgent: bool,
     hint: Option<Address>,
     /// Candidates of this round that were not tried yet.
@@ -34,7 +34,7 @@ pub struct Search {
     /// Candidates already tried in this round, in order.
     tried: Vec<Address>,
     hints_followed: usize,
-    /// The last known leader. After it is lost, the next round tries it last.
+    /// The last known leader. After the connection to it is lost, the next round tries this address last.
     established: Option<Address>,
     lost: Option<Address>,
 }
@@ -118,7 +118,8 @@ impl Search {
     /// Records that the last candidate is not the leader. `leader` is the address that it redirected to.
     pub fn refused(&mut self, leader: Option<Address>) {
         let Some(leader) = leader else { return };
-        // A follower may still point to a dead leader, so ignore hints to masters already tried in this round.
+        // A follower may still redirect to a dead leader, so ignore redirects to masters that were already tried in
+        // this round.
         if self.hints_followed < MAX_HINTS && !self.tried.contains(&leader) {
             self.hints_followed += 1;
             self.hint = Some(leader);
@@ -271,7 +272,7 @@ mod tests {
     }
 
     proptest! {
-        /// Every round ends and tries each address at most once.
+        /// Checks that every round of the search ends and tries each address at most once.
         #[test]
         fn rounds_end(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);

@@ -16,7 +16,7 @@ use crate::announcement::NodeName;
 /// The owner of a znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// Created in this session.
+    /// The znode was created by this master in its current ZooKeeper session.
     Us,
     /// Created by this master in an earlier session, judging by the address in the znode.
     FormerUs,
@@ -47,7 +47,7 @@ pub(crate) enum DesiredState {
 pub(crate) enum Step {
     Create,
     Delete(NodeName),
-    /// Wait for a change, or until the given time.
+    /// Do nothing until the znodes change, or until the given time.
     Rest {
         until_mono_ns: Option<u64>,
     },
@@ -56,7 +56,7 @@ pub(crate) enum Step {
 /// Time that a leader waits before deleting znodes again after another master deleted its znode.
 const DISPUTE: Duration = Duration::from_secs(1);
 
-/// State kept between steps.
+/// The state that a master keeps between two steps of maintaining its znode.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Announcement {
     /// True while this master's znode has to move to the end of the order.
@@ -74,7 +74,7 @@ impl Announcement {
         self.steps_back = true;
     }
 
-    /// Records that this master became leader, so the znodes ahead of it are deleted immediately.
+    /// Records that this master became the leader. The next steps delete the znodes ahead of its own without delay.
     pub fn begin_to_lead(&mut self) {
         self.quiet_until_mono_ns = 0;
         self.was_first = false;
@@ -90,7 +90,7 @@ impl Announcement {
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
         let ours = |node: &&Node| node.owner == Owner::Us;
         let place = nodes.iter().position(|node| node.owner == Owner::Us);
-        // A create whose response was lost may have left a duplicate znode.
+        // If the response to a create request was lost, the retry may have created a second znode for this master.
         if let Some(second) = nodes.iter().filter(ours).nth(1) {
             return Step::Delete(second.name.clone());
         }

@@ -43,11 +43,11 @@ enum Ended {
     NotThere,
     /// The peer does not respond.
     Silent,
-    /// One side rejected the other.
+    /// One of the two nodes rejected the other node's handshake or identity, for the given reason.
     Refused(String),
     /// An established stream broke.
     Broken,
-    /// The log has ended.
+    /// This node's log has stopped.
     Closed,
 }
 
@@ -57,7 +57,7 @@ impl From<Status> for Ended {
             Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
                 Self::Refused(status.message().to_owned())
             }
-            // The process is running, but its log has stopped.
+            // The peer's process is running, but its log has stopped.
             Code::Aborted => Self::NotThere,
             _ => Self::Silent,
         }
@@ -121,11 +121,11 @@ impl Dialler {
         tokio::pin!(late);
         loop {
             tokio::select! {
-                // Cancel-safe: a sleep and a receiver.
+                // Both arms are cancel-safe: a cancelled sleep or receive loses nothing.
                 () = &mut late => return,
                 message = self.messages.recv() => match message {
                     Some(message) => self.taken(&message),
-                    // The peer was dropped, which aborts this task.
+                    // The peer was removed, so this task is about to be aborted. Sleep until then.
                     None => return late.await,
                 },
             }
@@ -233,9 +233,9 @@ fn connect_error(error: &(dyn std::error::Error + 'static)) -> Ended {
     while let Some(error) = cause {
         if let Some(error) = error.downcast_ref::<std::io::Error>() {
             return match error.kind() {
-                // No process listens there.
+                // No process listens at the peer's address.
                 ErrorKind::ConnectionRefused => Ended::NotThere,
-                // The listener is not trusted.
+                // This node does not trust the process that listens at the peer's address.
                 ErrorKind::PermissionDenied => Ended::Refused(error.to_string()),
                 _ => Ended::Silent,
             };

@@ -151,7 +151,7 @@ mod tests {
         for group in [None, Some(7)] {
             assert!(refusal(&hello(&[], &[1; 32]), group, Some(2)).contains("different lists"));
             assert_eq!(refusal(&hello(&[], &[2; 32]), group, Some(2)), "");
-            // A joining node has no founders.
+            // A joining node sends no hash of the founders, and is accepted.
             assert_eq!(refusal(&hello(&[], &[]), group, Some(2)), "");
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }

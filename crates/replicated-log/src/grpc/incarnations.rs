@@ -16,7 +16,7 @@ use super::proto::Hello;
 /// Maximum number of tracked nodes, far more than a group has. Needed because callers can claim any id.
 const NODES_MAX: usize = 64;
 
-/// The accepted process of each node id.
+/// Tracks, for each node id, the process that is currently accepted as that node.
 #[derive(Debug, Default)]
 pub(super) struct Incarnations {
     nodes: Mutex<BTreeMap<u64, Speaker>>,
@@ -27,11 +27,11 @@ struct Speaker {
     /// The id of the accepted process. Each of its streams holds a receiver.
     life: watch::Sender<Bytes>,
     before: Bytes,
-    /// A process that was connected at the same time as the accepted process.
+    /// The id of another process that was connected under the same node id at the same time as the accepted process.
     rival: Option<Bytes>,
 }
 
-/// Permission for one stream to send as a node.
+/// Permission for one incoming stream to send messages under a node id.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
     own: Bytes,

@@ -160,7 +160,7 @@ impl Transport for Peers {
         let (told, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
         let sending = self.shared.runtime.spawn(async move {
-            // The sink may have been dropped.
+            // Ignore the error: the sink that waits for the outcome may have been dropped.
             let _ = told.send(send_state(connecting, &inbox, to, receiver).await);
         });
         // Raft requests one transfer at a time, so an older transfer belongs to an earlier term.

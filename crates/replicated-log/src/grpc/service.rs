@@ -44,7 +44,7 @@ impl Service {
         incoming: &mut Streaming<M>,
         hello_of: impl FnOnce(M) -> Option<Hello>,
     ) -> Result<(Hello, Hello), Status> {
-        // A silent caller must not keep the stream open.
+        // Use a timeout, so that a caller that sends nothing cannot keep the stream open.
         let first =
             tokio::time::timeout(HANDSHAKE_TIMEOUT, incoming.message()).await.map_err(|_| {
                 Status::deadline_exceeded(
@@ -86,7 +86,7 @@ async fn listen(
     answers: &mpsc::Sender<Result<Hello, Status>>,
 ) -> Result<(), Status> {
     let mut is_introduced = !welcome.group.is_empty();
-    // The channel has room for all responses.
+    // This send cannot fail for lack of space: the channel has room for all responses.
     let _ = answers.try_send(Ok(welcome));
     let (ended, founded) = (inbox.ended(), inbox.founded());
     tokio::pin!(ended, founded);
@@ -167,7 +167,7 @@ impl ReplicatedLog for Service {
         greeted.await?;
         let mut state = None;
         loop {
-            // A hung sender must not block transfers from other nodes.
+            // Use a timeout, so that a hung sender cannot block snapshot transfers from other nodes.
             let next =
                 tokio::time::timeout(FRAME_TIMEOUT, incoming.message()).await.map_err(|_| {
                     Status::deadline_exceeded(
@@ -310,7 +310,8 @@ mod tests {
         }
         let refused = stage.greet(said(&[])).await.expect_err("refused");
         assert!(refused.message().contains("has lost its log"), "{refused}");
-        // A known process's hello from before it learned its group id may arrive late.
+        // A process that is known to be a member may have sent a hello before it learned its group id. That hello can
+        // arrive late and must be accepted.
         let life = Bytes::from_static(&[1; 16]);
         let living = |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..said(group) };
         stage.greet(living(&[7; 16], &life)).await.expect("a member");

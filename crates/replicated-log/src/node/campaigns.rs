@@ -65,8 +65,8 @@ impl Node {
         }
     }
 
-    /// Returns the number of voters that campaign before this node if the leader is lost: the followers with a
-    /// lower id.
+    /// Returns the number of voters that campaign before this node if the leader is lost. Followers campaign in the
+    /// order of their ids.
     pub fn turn(&self) -> u32 {
         let (own, leader) = (self.config.node_id, self.leader());
         let voters = &self.raw.store().members().voters;

@@ -53,8 +53,8 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // A token that is still unused belongs to a membership change that raft replaced with an empty entry,
-            // because another change was pending.
+            // If the entry's token is still unused here, the entry was a membership change. Raft replaced that change
+            // with an empty entry, because another change was pending.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
@@ -69,7 +69,7 @@ impl Node {
             return;
         }
         let group = self.config.group_if_founded;
-        // This fails during a leadership transfer and is retried later.
+        // The proposal fails during a leadership transfer, and is then retried later.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

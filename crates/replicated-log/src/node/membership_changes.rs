@@ -49,7 +49,7 @@ impl Node {
             MembershipChange::AddLearner(node_id) if is_member(members, node_id) => {
                 Some(DropReason::AlreadyMember)
             }
-            // Zero is raft's invalid id.
+            // Raft reserves the node id 0 for "no node".
             MembershipChange::AddLearner(0) => Some(DropReason::NoMember),
             MembershipChange::AddLearner(_) => (members.voters.len() + members.learners.len()
                 >= MAX_MEMBERS)
@@ -71,7 +71,7 @@ impl Node {
             MembershipChange::Remove(node_id) if members.voters == [node_id] => {
                 Some(DropReason::LastVoter)
             }
-            // Raft 0.7 panics when it leads a group that it is not in.
+            // Raft 0.7 panics if the leader is not a member of its group, so the leader cannot be removed.
             MembershipChange::Remove(node_id) if node_id == self.config().node_id => {
                 Some(DropReason::Leads)
             }

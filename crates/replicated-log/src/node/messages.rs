@@ -72,7 +72,7 @@ impl Node {
         self.stepped(from);
         match stepped {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
-            // Other errors need no further handling.
+            // Treat the message as handled: raft's other errors need no action.
             _ => Ok(()),
         }
     }
@@ -103,7 +103,8 @@ impl Node {
         emit(Effect::Send { to: append.from, message: answer.encode_to_vec() });
     }
 
-    /// Reports a lost message to `to`, so that raft resends from that node's matched index.
+    /// Tells raft that a message to node `to` was lost, so that raft resends the entries which that node has not
+    /// acknowledged.
     pub fn unreachable(&mut self, to: u64) {
         self.raw.report_unreachable(to);
     }

@@ -18,8 +18,8 @@ pub(crate) struct Reads {
     asked: VecDeque<(u64, Vec<u64>)>,
     /// Confirmed reads that wait for delivery: read index and tokens.
     confirmed: VecDeque<(u64, Vec<u64>)>,
-    /// Number of the last request. It only has to be unique within a term, and a node never leads twice in one
-    /// term.
+    /// Sequence number of the last read index request. The number only has to be unique within a term, because a node
+    /// never leads twice in one term.
     questions: u64,
     count: usize,
 }

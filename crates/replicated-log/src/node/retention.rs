@@ -7,8 +7,8 @@ use super::Node;
 /// Multiple of [`Config::retain_bytes`] up to which entries are kept for a follower that is receiving a snapshot.
 const RETAIN_FOR_TRANSFERS: u64 = 4;
 
-/// Maximum log size of a single-node group. No follower needs old entries, and entries deleted this early never
-/// reach an SST file.
+/// Maximum log size in bytes of a single-node group. The limit is small because no follower needs old entries, and
+/// because RocksDB never flushes entries that are deleted this early to an SST file.
 const RETAIN_ALONE: u64 = 256 << 10;
 
 impl Node {

@@ -15,7 +15,7 @@ use crate::spool::Spool;
 impl Node {
     /// Installs a fully received snapshot, if raft still needs it.
     pub fn restore(&mut self, state: Spool, emit: Emit<'_>) -> Result<(), LogError> {
-        // Finish earlier work first: the snapshot needs its own round.
+        // Finish earlier work first, because raft must process the snapshot in a round without entries.
         self.drive(emit)?;
         let header = state.header().clone();
         let Recipient { to, from, term } = header.recipient;
@@ -32,12 +32,12 @@ impl Node {
             && self.group().is_none_or(|group| group == header.group);
         if is_fit {
             self.arrived = Some(state);
-            // A rejected snapshot is treated as lost.
+            // If raft rejects the snapshot, treat the snapshot like a lost message.
             let _ = self.raw.step(message);
             self.stepped(from);
         }
         let outcome = self.drive(emit);
-        // If raft did not use the snapshot, this frees its file.
+        // If raft did not use the snapshot, dropping it here frees its temporary file.
         self.arrived = None;
         outcome
     }

@@ -6,7 +6,8 @@ use super::Node;
 use crate::effect::Emit;
 use crate::error::LogError;
 
-/// Maximum number of unsynced rounds: one being synced and one queued.
+/// Maximum number of rounds whose writes are not synced yet: one round that is being synced, and one that waits for its
+/// sync.
 const AHEAD: usize = 2;
 
 /// The unsynced write of one round's entries.

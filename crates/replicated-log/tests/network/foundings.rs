@@ -32,7 +32,8 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     // Their real partners start with the correct addresses.
     let second_here = start(2, &dirs[2], &addresses_here, "here", listener(true, 2));
     let first_there = start(1, &dirs[3], &addresses_there, "there", listener(false, 1));
-    // No pair can communicate both ways, so there is no leader. Correcting the addresses lets each group form.
+    // So far no two nodes can reach each other in both directions, so there is no leader. Correcting the addresses lets
+    // each group form.
     for (node, addresses) in [(&first_here, &addresses_here), (&second_there, &addresses_there)] {
         node.connect(addresses);
     }

@@ -84,7 +84,7 @@ impl Node {
             founding,
             state: Some(StateFamilies { families: vec![STATE], applied: (STATE, b"") }),
             retain_bytes: 500,
-            // Use a long timeout, so that it cannot be the cause of a failover in the tests.
+            // Use a long election timeout, so that the timeout cannot be the cause of a failover in the tests.
             election_ticks: 5000,
             ..Config::new(id)
         };

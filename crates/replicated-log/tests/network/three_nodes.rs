@@ -29,7 +29,8 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     nodes.remove(&first).expect("leads").kill();
     let second = leader_of(&nodes);
     nodes[&second].commit(20);
-    // The shortest election timeout is five seconds.
+    // The election timeout is at least five seconds, so a faster failover shows that the broken connection triggered
+    // the election.
     let took = begin.elapsed();
     assert!(took < Duration::from_secs(4), "{took:?}");
     // Commit more than the log retains, so that the old leader needs a snapshot.

@@ -57,7 +57,7 @@ pub(crate) struct CallError {
     pub(crate) message: String,
 }
 
-/// Answers one POST.
+/// Handles one POST request to the operator API.
 pub(crate) async fn handle(context: Context, request: Request) -> Response {
     match answer(context, request).await {
         Ok(response) | Err(response) => response,
@@ -73,7 +73,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
         let message = format!("Failed to parse body into Call protobuf: {error}");
         refuse(StatusCode::BAD_REQUEST, message)
     })?;
-    // Check this before `Accept`, as Mesos does: clients probe for newer calls that return streams.
+    // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer streaming calls and
+    // expect 501, whatever `Accept` they send.
     if let Some(CallError { message, .. }) = unknown(&call) {
         return Err(refuse(StatusCode::NOT_IMPLEMENTED, message));
     }
@@ -129,7 +130,8 @@ pub(crate) async fn invoke(
     outcome
 }
 
-/// Describes a call for the audit log. The JSON of a large call can be six times its size, and the log keeps only its start.
+/// Describes a call for the audit log. A large call is described only by its type and size, because its JSON can be six
+/// times as large and the audit log would keep only the beginning.
 fn for_audit(call: &Call) -> String {
     const CONVERTED_BYTES_MAX: usize = 1 << 20;
     match prost::Message::encoded_len(call) {

@@ -43,7 +43,7 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         Type::SetLoggingLevel => all(Action::SetLogLevel),
         Type::GetFlags => all(Action::ViewFlags),
         Type::GetMetrics => one(Action::GetEndpoints, "/metrics/snapshot"),
-        // Authorized in the core.
+        // The core authorizes these calls, because it knows the owners of the affected objects.
         Type::Teardown
         | Type::ReserveResources
         | Type::UnreserveResources
@@ -66,7 +66,7 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         | Type::Subscribe => Ok(()),
         // Open to every authenticated caller.
         Type::GetHealth | Type::GetVersion | Type::GetMaster | Type::GetLoggingLevel => Ok(()),
-        // Always rejected by the handler.
+        // These calls need no permission, because the handler always rejects them.
         Type::ListFiles | Type::ReadFile | Type::Unknown => Ok(()),
     }
 }

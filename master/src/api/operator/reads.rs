@@ -1,4 +1,4 @@
-//! Calls that ask about the process itself.
+//! Operator calls that return information about the master process: health, version, metrics and address.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::Response;

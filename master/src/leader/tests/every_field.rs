@@ -18,7 +18,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use super::*;
 use crate::api;
 
-/// Larger than any command that the log takes.
+/// A size in bytes that exceeds the largest command that the log accepts.
 const HUGE: usize = mezzo_master_core::COMMAND_BYTES_MAX + 1000;
 
 /// Bodies of valid calls; names in capitals are replaced by ids of the test's cluster.
@@ -164,7 +164,7 @@ impl Log for Strict {
 struct World {
     leader: Leader<Strict>,
     stream: StreamId,
-    /// Open connections.
+    /// The receiving ends of the framework's and the agent's connections, kept so that both stay open.
     _events: queue::Receiver<Event>,
     _messages: queue::Receiver<MasterToAgent>,
     ids: [(&'static str, String); 3],
@@ -283,7 +283,7 @@ fn register(
     AgentToMaster { message: Some(agent_to_master::Message::Register(Box::new(register))) }
 }
 
-/// Fields that were visited, by message and number.
+/// The protobuf fields that were already tested, as message name and field number.
 type Seen = BTreeSet<(String, i32)>;
 
 /// The messages of the API, by name.

@@ -1,4 +1,4 @@
-//! Executors and operations.
+//! Adds, updates and removes executors and operations in the view.
 
 use std::sync::Arc;
 
@@ -61,8 +61,8 @@ impl State {
         }
     }
 
-    /// Adds or subtracts an executor's own resources for its framework, role and agent. They count from its
-    /// launch.
+    /// Adds an executor's own resources to the totals of its framework, role and agent, or subtracts them. The
+    /// resources count from the moment the executor is launched.
     fn executor_holds(
         &mut self,
         framework: &FrameworkId,

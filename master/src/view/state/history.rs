@@ -7,8 +7,9 @@ use mezzo_types::AgentId;
 use super::{State, with_load};
 
 impl State {
-    /// Drops completed tasks until they fit the limit, each time the older half from the framework with the
-    /// largest history. This visits every framework, but frees enough to be rare.
+    /// Drops completed tasks until their total size is within the limit. Each step drops the older half of the
+    /// completed tasks of the framework with the largest history. A step visits every framework, but frees so much that
+    /// steps are rare.
     pub(super) fn shorten_history(&mut self) {
         while self.history_bytes > self.memory.completed_tasks_bytes {
             let here = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
@@ -29,7 +30,7 @@ impl State {
                 return;
             }
             if is_over {
-                // Agents do not count the tasks of completed frameworks.
+                // The agents' task counts need no update, because they exclude the tasks of completed frameworks.
                 continue;
             }
             let framework = entry.id().into();

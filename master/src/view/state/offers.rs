@@ -1,4 +1,4 @@
-//! Outstanding offers and inverse offers.
+//! Adds and removes outstanding offers and inverse offers in the view.
 
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ impl State {
         let state = task.state;
         let Some(index) = self.framework_index.get(&framework) else { return };
         match index.tasks.get(&id) {
-            // The id was reused on another agent, so the previous task has ended.
+            // The task id was reused on another agent, so the previous task with this id has ended.
             Some(known) if known.agent != agent => self.complete_task(&framework, &id),
             Some(_) => {
                 let status = task.statuses.last().cloned().map(Arc::new);

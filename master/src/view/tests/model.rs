@@ -76,9 +76,9 @@ struct Model {
     tasks: BTreeMap<(String, String), (String, TaskState)>,
     /// The most recently completed tasks of each framework.
     completed: BTreeMap<String, Vec<(String, String, TaskState)>>,
-    /// Framework and agent.
+    /// Framework id and agent id, by offer id.
     offers: BTreeMap<String, (String, String)>,
-    /// Framework, agent and id.
+    /// Framework id, agent id and executor id of each executor.
     executors: BTreeSet<(String, String, String)>,
 }
 

@@ -24,7 +24,7 @@ const MAX_NODES: usize = 64;
 /// more steps indicate a conflict between masters.
 const MAX_STEPS: u32 = 2 * MAX_NODES as u32;
 
-/// Timeout for deleting the znode on shutdown. Otherwise it expires with the session.
+/// Timeout for deleting the znode on shutdown. If the deletion times out, the znode expires with the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Settings for a master's znode.
@@ -137,7 +137,7 @@ struct Keeper {
     requests: watch::Receiver<Requests>,
     status: watch::Sender<AnnouncerStatus>,
     board: Announcement,
-    /// The requests that have already been applied to the znode's state machine, `board`.
+    /// The latest requests from the [`Announcer`] that have already been passed to `board`, the znode's state machine.
     noted: Requests,
     zero: Instant,
     backoff: Backoff,
@@ -214,7 +214,8 @@ impl Keeper {
         self.noted = requests;
         let Some((nodes, contents, changed)) = self.read_znodes(client, requests.desired).await?
         else {
-            // The parent path does not exist and is not needed.
+            // The parent znode does not exist. This master should not be announced now, so it does not create the
+            // parent.
             self.publish(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),

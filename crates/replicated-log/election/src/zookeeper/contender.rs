@@ -12,10 +12,10 @@ use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
 use crate::election::{Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Tells the master when to campaign under `--election zookeeper`. Its znode moves to the end if it cannot win.
-/// A leader does not delete other znodes in this mode, because it was already first.
+/// Tells the master when to campaign under `--election zookeeper`. If the master cannot win, its znode moves to the end
+/// of the order. In this mode a leader deletes no other znodes, because its znode was already first.
 ///
-/// Dropping the contender ends the session, which deletes the znode.
+/// Dropping the contender ends the ZooKeeper session, which deletes the znode.
 #[derive(Debug)]
 pub struct Contender {
     raft: watch::Sender<RaftReport>,

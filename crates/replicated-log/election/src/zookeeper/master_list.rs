@@ -83,7 +83,7 @@ impl Watcher {
         let closed = async |sender: &watch::Sender<MasterList>| sender.closed().await;
         loop {
             let trouble = tokio::select! {
-                // Both arms are cancel-safe.
+                // Both `select!` arms are cancel-safe.
                 () = closed(&self.sender) => return,
                 trouble = self.session(&mut backoff) => trouble,
             };

@@ -7,7 +7,8 @@ use zookeeper_client::{Client, Error, SessionState};
 use crate::backoff::Pauses;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Backoff for reconnecting. ZooKeeper may return at once, or only after its own election.
+/// Backoff for reconnecting to ZooKeeper. ZooKeeper may be back immediately, or only after it has elected a new leader
+/// of its own.
 pub(super) const PAUSES: Pauses =
     Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(5) };
 
@@ -20,7 +21,7 @@ pub(super) async fn open(url: &ZooKeeperUrl, timeout: Duration) -> Result<Client
     connector.connect(&url.servers_text()).await
 }
 
-/// The effect of an error on the session.
+/// A ZooKeeper error, classified by its effect on the session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SessionError {
     /// The session has ended, and a new session must be opened.
