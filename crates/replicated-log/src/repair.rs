@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn seceding_member_keeps_all_entries() {
+    fn forced_new_group_keeps_all_entries() {
         let (mut state, entries) = member();
         let group = state.get(GROUP).cloned();
         state.insert([MET, &[1]].concat(), Vec::new());

@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_may_have_families_that_older_ones_lack() {
+    fn snapshots_tolerate_families_that_older_nodes_lack() {
         let (_dir, store, older) = founded();
         let mut newer = older.clone();
         newer.state.as_mut().expect("known").families.push(LATER);

@@ -106,7 +106,7 @@ fn expected(tokens: std::ops::Range<u64>) -> Vec<String> {
 }
 
 #[test]
-fn a_group_of_one_leads_at_once_and_commits_in_order() {
+fn single_node_leads_immediately_and_commits_in_order() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 1"]);
@@ -156,7 +156,7 @@ fn restart_replays_unapplied_entries_then_leads_in_new_term() {
 }
 
 #[test]
-fn a_deposed_leader_answers_its_proposals() {
+fn deposed_leader_reports_outcome_of_its_proposals() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     // The entry is appended in term 1, but the term ends before it is committed.
@@ -199,7 +199,7 @@ fn new_leader_overwrites_uncommitted_entries() {
 }
 
 #[test]
-fn kept_entries_are_bounded_and_unapplied_ones_are_always_kept() {
+fn compaction_bounds_log_but_keeps_unapplied_entries() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 1000);
     for token in 0..500 {
@@ -301,7 +301,7 @@ fn refusal(dir: &Path, node_id: u64) -> String {
 }
 
 #[test]
-fn a_log_that_does_not_fit_its_state_does_not_start() {
+fn refuses_to_start_if_log_and_state_are_inconsistent() {
     let dir = TempDir::new().expect("a directory");
     assert!(refusal(dir.path(), 0).contains("number the masters from 1"));
     let mut machine = Machine::start(dir.path(), 10);

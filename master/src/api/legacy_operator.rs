@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_cannot_break_out_of_its_array() {
+    fn array_body_cannot_inject_other_fields() {
         let read = |text: &'static str| {
             let body = Bytes::from_static(text.as_bytes());
             let read = array::<call::StartMaintenance>("machines", "list", &body);

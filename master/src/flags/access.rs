@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn master_is_closed_only_if_all_writes_need_authentication() {
+    fn is_closed_requires_authentication_for_all_writes() {
         let nothing = IdentityFlags::default();
         let closed = |arguments: &[&str]| flags(arguments).is_closed(&nothing);
         assert!(!closed(&[]));

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_waits_for_one_message_of_a_greedy_one_at_most() {
+    fn caller_waits_for_at_most_one_slow_message() {
         let mut fair_queue = FairQueue::default();
         (0..100).for_each(|number| fair_queue.push("greedy", number));
         assert_eq!(take(&mut fair_queue, 2), ["greedy"; 2]);

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_long_lists_and_completes_their_position_with_the_last_part() {
+    fn splits_long_list_and_completes_position_with_last_part() {
         let mut entries = Entries::default();
         entries.push(Position(1), forget(1, 1)).expect("fits");
         entries.push(Position(2), forget(40, 1_000_000)).expect("is cut");
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_a_record_that_is_too_large_and_goes_on() {
+    fn rejects_oversized_record_and_accepts_later_commands() {
         let mut entries = Entries::default();
         let weight = WeightInfo { role: Some("r".repeat(17_000_000)), weight: 1.0 };
         let weights = Kind::PutWeights(PutWeights { weights: vec![weight] });

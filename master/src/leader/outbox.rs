@@ -101,7 +101,7 @@ mod tests {
     const B: Destination = Destination::Link(LinkId(1));
 
     #[test]
-    fn a_message_waits_for_its_position_and_later_ones_wait_behind_it() {
+    fn holds_messages_in_order_until_their_position_is_committed() {
         let mut outbox = Outbox::default();
         assert_eq!(outbox.push(A, Position(0), "free"), Some("free"));
         assert_eq!(outbox.push(A, Position(2), "second"), None);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_never_goes_back() {
+    fn committed_position_never_decreases() {
         let mut outbox = Outbox::default();
         assert_eq!(outbox.committed(Position(5)), Vec::<(Destination, &str)>::new());
         assert_eq!(outbox.committed(Position(1)), []);

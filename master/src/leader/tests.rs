@@ -52,7 +52,7 @@ fn recovered_settings_are_visible_immediately() {
 
 /// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of the master's memory.
 #[test]
-fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
+fn disconnects_frameworks_with_largest_backlog_first() {
     let (mut leader, _) = leader(&Registry::default());
     // All events share this one buffer, so that the test itself needs little memory.
     let data = Bytes::from(vec![0; 3 << 20]);

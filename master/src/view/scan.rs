@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_found_and_garbage_ends_the_search() {
+    fn finds_fields_and_stops_at_malformed_data() {
         let status = v1::TaskStatus {
             task_id: v1::TaskId { value: "t".repeat(200) },
             state: v1::TaskState::TaskKilled as i32,

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_read_each_time() {
+    async fn rereads_address_file_for_each_query() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "a:1\n").expect("written");
         let text = format!("file://{}", file.path().display());

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_followed_at_once_and_only_once_a_round() {
+    fn follows_redirect_immediately_and_once_per_round() {
         let mut search = search();
         search.begin_round(addresses("a b c"));
         assert_eq!(search.step(), Next::Try(address("a")));
@@ -274,7 +274,7 @@ mod tests {
     proptest! {
         /// Checks that every round of the search ends and tries each address at most once.
         #[test]
-        fn rounds_end(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
+        fn every_round_ends_and_tries_each_address_once(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);
             let mut search = search();
             let mut this_round = Vec::new();

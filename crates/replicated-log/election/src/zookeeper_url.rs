@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_may_name_a_file() {
+    fn reads_url_from_file_named_by_flag() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "zk://me:pw@a/m\n").expect("written");
         let text = format!("file://{}", file.path().display());
