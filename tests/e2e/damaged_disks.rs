@@ -224,7 +224,7 @@ async fn agent_recovers_from_exhausted_quota() {
     let looking = tokio::task::spawn_blocking(move || {
         let used_up = |cluster: &Cluster| {
             let health = cluster.get(cluster.agent_address(), "/health").ok()?;
-            health.contains("is used up: nothing new is accepted").then_some(())
+            health.contains("is used up: new work is rejected").then_some(())
         };
         (cluster.wait("the quota to be used up", used_up), cluster)
     });
@@ -244,7 +244,7 @@ async fn agent_recovers_from_exhausted_quota() {
     };
     cluster.wait("the agent to re-register", back).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
-    assert!(cluster.logs().contains("was used up and has room again"), "{}", cluster.logs());
+    assert!(cluster.logs().contains("was used up and has free space again"), "{}", cluster.logs());
     ends_well(&mut probe, "runs").await;
     for id in many {
         probe.ending(&id).await;

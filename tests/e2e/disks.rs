@@ -49,7 +49,7 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
     disk.fill().expect("the disk should fill up");
     let refused = probe.run(task("refused").shell("true")).await;
     assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
-    assert!(refused.message().contains("nothing new is accepted"), "{refused:?}");
+    assert!(refused.message().contains("new work is rejected"), "{refused:?}");
     let health = cluster.get(&address, "/health").expect("GET should succeed");
     assert!(health.contains("free some space there"), "{health}");
     tell(&cluster);
@@ -79,7 +79,7 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     disk.fill().expect("the disk should fill up");
     let output = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && errors.contains("nothing new is accepted"), "{errors}");
+    assert!(!output.status.success() && errors.contains("new work is rejected"), "{errors}");
     disk.free().expect("the disk space should be freed");
     let address = cluster.address().to_owned();
     full(cluster, &disk, address).await;
@@ -123,7 +123,7 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
 async fn unmounted_disk_stops_agent_but_not_tasks() {
     let gone = |disk: &Disk| disk.vanish().expect("the disk should unmount");
     let back: fn(&Disk) = |disk| disk.remount().expect("the disk should mount again");
-    fails(gone, Some(back), "was removed, replaced or unmounted under this process").await;
+    fails(gone, Some(back), "was removed, replaced or unmounted while this process").await;
 }
 
 /// After an error, ext4 stays read-only for as long as it is in use, so the agent cannot recover its tasks.

@@ -198,7 +198,7 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     };
     done(&cluster, &set(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
-    assert!(cluster.logs().contains("the verbosity of the log was set"), "{}", cluster.logs());
+    assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
     // The newer call overrides the older call, then expires.
     done(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Digest([u8; 32]);
 
 #[derive(Debug, thiserror::Error)]
-#[error("a digest must be sha256: followed by 64 lowercase hexadecimal digits")]
+#[error("invalid digest: must be 'sha256:' followed by 64 lowercase hexadecimal digits")]
 pub(crate) struct InvalidDigest;
 
 impl Digest {

@@ -103,7 +103,9 @@ impl ImageConfig {
             return Err(ManifestError::Invalid("its configuration contains a NUL byte"));
         }
         if strings.map(|text| size_of::<String>() + text.len()).sum::<usize>() > CONFIG_BYTES_MAX {
-            return Err(ManifestError::Invalid("its environment and command exceed 256 KiB"));
+            return Err(ManifestError::Invalid(
+                "its environment variables and command together exceed 256 KiB",
+            ));
         }
         Ok(())
     }

@@ -111,7 +111,7 @@ fn read_oci(
     config: &ImagesConfig,
 ) -> Result<LocalImage, LocalError> {
     let Manifest::Index(entries) = Manifest::parse(&read(&files, Path::new(OCI_INDEX))?)? else {
-        return Err(ManifestError::Invalid("its index.json is not an index").into());
+        return Err(ManifestError::Invalid("its index.json is not an OCI image index").into());
     };
     let tag = |entry: &Descriptor| entry.annotations.as_ref()?.get(OCI_TAG_ANNOTATION).cloned();
     let is_selected = |entry: &&Descriptor| match selector {
@@ -193,7 +193,9 @@ fn blob_name(blob: &Descriptor) -> PathBuf {
 fn read_blob(files: &LocalFiles, blob: &Descriptor) -> Result<Vec<u8>, LocalError> {
     let name = blob_name(blob);
     let bytes = read(files, &name)?;
-    blob.describes(&bytes).then_some(bytes).ok_or_else(|| files.invalid(&name, "is damaged"))
+    blob.describes(&bytes)
+        .then_some(bytes)
+        .ok_or_else(|| files.invalid(&name, "does not match its digest or size"))
 }
 
 fn read(files: &LocalFiles, name: &Path) -> Result<Vec<u8>, LocalError> {

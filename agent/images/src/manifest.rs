@@ -42,7 +42,10 @@ pub enum ManifestError {
     #[error("the image is invalid: {0}; rebuild the image")]
     Invalid(&'static str),
 
-    #[error("the image has the obsolete manifest schema 1; push it again with a current tool")]
+    #[error(
+        "the image uses the obsolete Docker manifest schema 1; push it again with a current \
+         version of Docker or skopeo"
+    )]
     Schema1,
 
     #[error(
@@ -61,7 +64,7 @@ pub enum ManifestError {
 
 impl ManifestError {
     pub(crate) const NESTED_TOO_DEEPLY: ManifestError =
-        ManifestError::Invalid("its indexes are nested too deeply");
+        ManifestError::Invalid("its image indexes (manifest lists) are nested too deeply");
 }
 
 /// A pointer to a blob or a manifest. The field `urls` is ignored: it would send requests to foreign hosts.
@@ -112,7 +115,9 @@ impl Manifest {
                 layers.iter().try_for_each(|layer| layer.check_type(&LAYER_TYPES))?;
                 Ok(Manifest::Image { config, layers })
             }
-            _ => Err(ManifestError::Invalid("its manifest is neither an index nor an image")),
+            _ => Err(ManifestError::Invalid(
+                "its manifest is neither an image manifest nor an image index (manifest list)",
+            )),
         }
     }
 }

@@ -54,7 +54,10 @@ impl Pull {
             return self.commit(content).await;
         }
         let plan = source.plan(&self.config).await?;
-        tracing::debug!(image = %key, layers = plan.steps.len(), "resolved an image");
+        tracing::debug!(
+            image = %key, layers = plan.steps.len(),
+            "read the manifest and the configuration of an image"
+        );
         let mut result = self.install(&key, &plan, &reporter).await;
         // After a network failure, the next pull continues where this pull stopped.
         let keep_data = result.as_ref().is_err_and(PullError::is_transient);
@@ -146,7 +149,10 @@ impl Pull {
         let (store, reference, access) = (self.store.clone(), self.reference.clone(), self.access);
         let (image, ticket) = blocking(move || store.commit(reference, access, content)).await?;
         if let Some(ticket) = ticket {
-            tracing::debug!(image = %self.reference, "wrote the records");
+            tracing::debug!(
+                image = %self.reference,
+                "wrote the records of a pulled image; waiting until they are on disk"
+            );
             ticket.await.map_err(|error| PullError::Store(error.into()))?;
         }
         Ok(image)

@@ -86,7 +86,8 @@ impl Reference {
         }
         let (name, digest) = match text.rsplit_once('@') {
             Some((name, digest)) if !digest.contains('/') => {
-                let rule = "the digest must be sha256: followed by 64 lowercase hexadecimal digits";
+                let rule =
+                    "the digest must be 'sha256:' followed by 64 lowercase hexadecimal digits";
                 (name, Some(digest.parse().map_err(|_| rule)?))
             }
             _ => (text, None),

@@ -41,13 +41,18 @@ impl Audited {
         self.is_noted = true;
         let Self { principal, order, .. } = &self;
         match outcome {
-            Ok(_) => tracing::info!(target: "mezzo::audit", principal, order, "carried out"),
+            Ok(_) => {
+                tracing::info!(target: "mezzo::audit", principal, order, "request carried out")
+            }
             Err(reason) => {
                 // Log the reason as a string, which the logger quotes, so that callers cannot inject log lines.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
                 if may_log_refusal(Some(principal), principal.len() + order.len() + reason.len()) {
-                    tracing::warn!(target: "mezzo::audit", principal, order, reason, "refused");
+                    tracing::warn!(
+                        target: "mezzo::audit", principal, order, reason,
+                        "request refused"
+                    );
                 }
             }
         }
@@ -58,7 +63,10 @@ impl Drop for Audited {
     fn drop(&mut self) {
         let Self { principal, order, is_noted } = self;
         if !*is_noted {
-            tracing::info!(target: "mezzo::audit", principal, order, "requested, outcome unknown");
+            tracing::info!(
+                target: "mezzo::audit", principal, order,
+                "request interrupted; its outcome is unknown"
+            );
         }
     }
 }

@@ -172,7 +172,8 @@ impl Authenticator {
                     tracing::warn!(
                         ?caller,
                         path,
-                        "rejected a caller that is not a peer of this server"
+                        "rejected a request to an endpoint for masters: the caller does not have \
+                         the masters' principal"
                     );
                 }
                 Err(Refusal::NoPeer)
@@ -194,7 +195,7 @@ async fn confirm(
         // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
         let (principal, path) = (truncated(&shown.principal), truncated(path));
         if crate::may_log_refusal(None, principal.len() + path.len()) {
-            tracing::warn!(principal, path, "authentication failed");
+            tracing::warn!(principal, path, "authentication of a request failed");
         }
     }
     confirmed.map(|()| Principal(shown.principal.into()))
@@ -254,13 +255,13 @@ enum Refusal {
 
 impl Refusal {
     fn answer(self, asked: &HeaderMap) -> Response {
-        const UNKNOWN: &str = "authentication failed: credentials are missing or wrong; send a known principal and its \
-         secret by HTTP basic authentication (with mezzo: --credential FILE), a token (--token FILE), \
-         or a certificate";
-        const NO_PEER: &str =
-            "only the other masters may call this; all masters must use the same principal";
-        const CROWDED: &str = "too many different secrets are being tried for this principal: try again in a second, or use \
-         a token or a certificate";
+        const UNKNOWN: &str = "authentication failed: credentials are missing or wrong; send a known principal and \
+             its secret by HTTP basic authentication (with mezzo: --credential FILE), a token \
+             (--token FILE), or a certificate";
+        const NO_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
+             the same principal";
+        const CROWDED: &str = "too many login attempts with different secrets are waiting for this principal; try \
+             again in a second, or use a token or a certificate";
         match (self, is_grpc(asked)) {
             (Self::Unknown(_), true) => Status::unauthenticated(UNKNOWN).into_http(),
             (Self::NoPeer, true) => Status::permission_denied(NO_PEER).into_http(),

@@ -101,8 +101,8 @@ mod tests {
             "Credential(ops) Sensitive"
         );
         for (bad, part) in [
-            ("ops hunter2", "not JSON"),
-            (r#"{"principal":"ops","secret":"hunter2","x":1}"#, "not JSON"),
+            ("ops hunter2", "expected JSON"),
+            (r#"{"principal":"ops","secret":"hunter2","x":1}"#, "expected JSON"),
             (r#"{"principal":"o:s","secret":"hunter2"}"#, "contain a colon"),
             (r#"{"principal":"","secret":"hunter2"}"#, "is empty"),
             (r#"{"principal":"ops","secret":""}"#, "secret is empty"),

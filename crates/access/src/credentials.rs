@@ -306,6 +306,6 @@ mod tests {
         assert!(of(twice).contains("invalid entry for 'a': the principal is listed twice"));
         assert!(of(r#"{"principal":"a:b","secret":"x"}"#).contains("contain a colon"));
         assert!(of(r#"{"principal":"a","secret":"$argon2id$v=19$"}"#).contains("not a valid hash"));
-        assert!(of(r#"{"principal":"a"}"#).contains("not JSON such as"));
+        assert!(of(r#"{"principal":"a"}"#).contains("expected JSON such as"));
     }
 }

@@ -35,7 +35,8 @@ pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpSt
         addresses.rotate_left(first);
     }
     let last = addresses.last().copied();
-    let mut problem = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    let mut problem =
+        io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any IP address");
     for address in addresses {
         let connecting = async {
             let stream = TcpStream::connect(address).await?;
@@ -67,8 +68,9 @@ async fn check(stream: &TcpStream, secrecy: Secrecy) -> io::Result<()> {
     if secrecy == Secrecy::Everywhere && own != peer {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            "the connection to another machine would not be encrypted: give the masters certificates, or --insecure if the network \
-             and all users of their machines are trusted",
+            "refusing an unencrypted connection to a master on another machine; give the masters \
+             TLS certificates (--tls-cert), or pass --insecure if you trust the network and all \
+             users of the masters' machines",
         ));
     }
     local_server::check(stream).await

@@ -56,7 +56,8 @@ pub fn place_flag(text: &str) -> Result<PathBuf, String> {
     let place = PathBuf::from(text);
     match plugin_socket(&place) {
         Some(socket) if !socket.is_absolute() || socket.components().count() < 4 => Err(format!(
-            "'{text}' needs an absolute path with a directory of its own, such as unix:///run/plugins/socket"
+            "invalid plugin socket '{text}': the path must be absolute and in a dedicated \
+             directory, such as unix:///run/plugins/socket"
         )),
         _ => Ok(place),
     }
@@ -99,7 +100,7 @@ mod tests {
         let socket = PathBuf::from("/run/plugins/acls");
         assert_eq!(acls_flag("unix:///run/plugins/acls"), Ok(AclsFlag::Authorizer(socket)));
         for bad in ["unix:///run/acls", "unix://run/plugins/acls", "unix://"] {
-            assert!(acls_flag(bad).expect_err(bad).contains("directory of its own"));
+            assert!(acls_flag(bad).expect_err(bad).contains("dedicated directory"));
             place_flag(bad).expect_err(bad);
         }
         assert_eq!(place_flag("/run/secrets"), Ok("/run/secrets".into()));

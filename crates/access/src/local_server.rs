@@ -60,7 +60,7 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
         Owner::Nobody => {
             let waited = ACCEPT_TIMEOUT.as_secs();
             let problem = format!(
-                "the process that listens at {peer} has not accepted the connection for {waited} s"
+                "the process that listens at {peer} did not accept the connection within {waited} s"
             );
             Err(io::Error::new(io::ErrorKind::TimedOut, problem))
         }

@@ -26,12 +26,20 @@ pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
     drop(limit);
     for (principal, Usage { suppressed, .. }) in ended {
         if suppressed > 0 {
-            tracing::warn!(target: "mezzo::audit", principal, suppressed, "refusals were not logged");
+            tracing::warn!(
+                target: "mezzo::audit", principal, suppressed,
+                "some refused requests of this principal were not logged, because of the log's \
+                 rate limit"
+            );
         }
     }
     if suppressed == 1 {
         let principal = principal.unwrap_or(SHARED);
-        tracing::warn!(target: "mezzo::audit", principal, "too many refusals; omitting them for up to a minute");
+        tracing::warn!(
+            target: "mezzo::audit", principal,
+            "too many requests of this principal were refused; further refusals are not logged \
+             for up to a minute"
+        );
     }
     suppressed == 0
 }

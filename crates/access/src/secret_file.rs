@@ -16,9 +16,11 @@ pub enum SecretFileError {
         #[source]
         source: io::Error,
     },
-    #[error("{path} is not JSON such as {example} (line {line}, column {column})")]
+    #[error("{path} is invalid at line {line}, column {column}; expected JSON such as {example}")]
     Form { path: PathBuf, example: &'static str, line: usize, column: usize },
-    #[error("invalid token in {path}: it is empty or contains characters not allowed in a header")]
+    #[error(
+        "invalid token in {path}: it is empty or contains characters not allowed in an HTTP header"
+    )]
     Token { path: PathBuf },
     #[error("{path} has an invalid entry for '{principal}': {problem}")]
     Entry { path: PathBuf, principal: String, problem: &'static str },

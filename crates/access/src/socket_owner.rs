@@ -139,7 +139,9 @@ fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Op
         let user = fields.next().and_then(|user| user.parse().ok());
         let inode = fields.nth(1).and_then(|inode| inode.parse().ok());
         let (Some(user), Some(inode)) = (user, inode) else {
-            return Err(io::Error::other(format!("invalid line in socket table: '{line}'")));
+            return Err(io::Error::other(format!(
+                "could not parse a line of /proc/net/tcp or /proc/net/tcp6: '{line}'"
+            )));
         };
         return Ok(Some(Socket { user, inode }));
     }

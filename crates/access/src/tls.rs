@@ -111,12 +111,16 @@ impl Tls {
         if current.0 != stamps {
             match self.files.material() {
                 Ok(material) => {
-                    tracing::info!(files = ?self.files, "reloaded the certificates");
+                    tracing::info!(files = ?self.files, "reloaded the TLS certificates");
                     *current = (stamps, Arc::new(material));
                 }
                 Err(error) => {
                     let source = std::error::Error::source(&error).map(ToString::to_string);
-                    tracing::error!(%error, source, "could not reload the certificates; keeping the old ones");
+                    tracing::error!(
+                        %error, source,
+                        "could not reload the TLS certificates; the previous certificates stay in \
+                         use"
+                    );
                     // Remember the modification times of the invalid files, so that the error is logged only once.
                     current.0 = stamps;
                 }

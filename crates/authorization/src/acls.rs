@@ -37,11 +37,12 @@ pub enum AclsError {
     Permissive(Value),
     #[error(transparent)]
     Action(#[from] UnknownAction),
-    #[error(r#"the ACLs' administrators must look like {{"values": ["ops"]}}: {0}"#)]
+    #[error(r#"invalid ACLs: `administrators` must look like {{"values": ["ops"]}}: {0}"#)]
     Administrators(serde_json::Error),
     #[error("invalid ACLs: {action} must be a list of rules: {reason}")]
     Rules { action: Action, reason: serde_json::Error },
-    #[error("rule {number} of the ACLs' {action} must have `principals` and `{}`, and nothing else", action.objects())]
+    #[error("invalid ACLs: rule {number} of {action} must have exactly the fields `principals` and \
+         `{}`", action.objects())]
     Fields { action: Action, number: usize },
 }
 
@@ -159,9 +160,11 @@ impl fmt::Display for Denied {
             None => write!(f, " with all {}", action.objects())?,
         }
         match reason {
-            Reason::Rule(rule) => write!(f, ", by rule {rule} of that list in --acls"),
+            Reason::Rule(rule) => {
+                write!(f, ", because rule {rule} of {action} in --acls denies it")
+            }
             Reason::Administrator | Reason::Default => {
-                write!(f, ", as no rule of --acls allows it")
+                write!(f, ", because no rule in --acls allows it")
             }
         }
     }
@@ -334,13 +337,16 @@ mod tests {
             (r#"{"run_tasks": [], "run_tasks": []}"#, "duplicate key 'run_tasks'"),
             (r#"{"permissive": "no"}"#, "true or false"),
             (r#"{"administrators": ["ops"]}"#, r#"must look like {"values": ["ops"]}"#),
-            (r#"{"run_task": []}"#, "unknown action 'run_task'"),
+            (r#"{"run_task": []}"#, "unknown ACL action 'run_task'"),
             (r#"{"run_tasks": {}}"#, "run_tasks must be a list"),
             (r#"{"run_tasks": [{"principals": {"type": "ALL"}}]}"#, "run_tasks must be a list"),
-            (r#"{"run_tasks": [{"principals": {}}]}"#, "must have `principals` and `users`"),
+            (
+                r#"{"run_tasks": [{"principals": {}}]}"#,
+                "must have exactly the fields `principals` and `users`",
+            ),
             (
                 r#"{"run_tasks": [{"principals": {}, "users": {}, "roles": {}}]}"#,
-                "must have `principals` and `users`",
+                "must have exactly the fields `principals` and `users`",
             ),
         ] {
             let error = text.parse::<Acls>().expect_err(text).to_string();
@@ -359,12 +365,13 @@ mod tests {
         };
         assert_eq!(
             denied(Some("a"), Some("root")),
-            "Not authorized: 'a' may not run_tasks with users 'root', by rule 1 of that list in --acls"
+            "Not authorized: 'a' may not run_tasks with users 'root', because rule 1 of run_tasks \
+             in --acls denies it"
         );
         assert_eq!(
             denied(None, None),
-            "Not authorized: an unauthenticated caller may not run_tasks with all users, as no rule \
-             of --acls allows it"
+            "Not authorized: an unauthenticated caller may not run_tasks with all users, because \
+             no rule in --acls allows it"
         );
     }
 

@@ -102,7 +102,7 @@ impl fmt::Display for Action {
 /// No action has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unknown action '{0}'; valid actions are: {valid}",
+    "unknown ACL action '{0}'; valid actions are: {valid}",
     valid = valid_names()
 )]
 pub struct UnknownAction(pub String);

@@ -117,7 +117,9 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
 fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
     let mut triggers = vec![Vec::new(); POINTS.len()];
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
-        let (name, trigger) = part.split_once('=').ok_or_else(|| format!("'{part}' has no '='"))?;
+        let (name, trigger) = part.split_once('=').ok_or_else(|| {
+            format!("'{part}' has no '='; use POINT=ACTION or POINT=ACTION@COUNT")
+        })?;
         let found = POINTS.iter().position(|point| point.name == name);
         let found = found.and_then(|found| triggers.get_mut(found));
         let triggers = found.ok_or_else(|| format!("unknown fault point '{name}'"))?;

@@ -38,21 +38,22 @@ impl Received {
 /// Failure to read a body.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyRefusal {
-    #[error("the body has more than {limit} bytes, which is the limit")]
+    #[error("the request body exceeds the limit of {limit} bytes")]
     TooLong { limit: usize },
     #[error(
-        "the body took too long: {received} bytes arrived, and then less than {PART} bytes in {} s",
+        "the request body arrived too slowly: {received} bytes arrived, and then less than {PART} \
+         bytes in {} s",
         .time.as_secs()
     )]
     TooSlow { received: usize, time: Duration },
     #[error(
-        "the body stalled after {received} bytes, and other requests needed the memory that it held; \
-         send it again"
+        "the request body stalled after {received} bytes and was dropped to free memory for other \
+         requests; send the request again"
     )]
     Displaced { received: usize },
     #[error(transparent)]
     Busy(#[from] Busy),
-    #[error("the body could not be read: {0}")]
+    #[error("the request body could not be read: {0}")]
     Broken(axum::Error),
 }
 

@@ -38,7 +38,8 @@ pub struct Charge {
 /// The error for a reservation that does not fit in the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "requests and responses in progress have reached the limit of {of} bytes of memory; try again"
+    "the server is busy: requests and responses in progress have reached the limit of {of} bytes \
+     of memory; try again"
 )]
 pub struct Busy {
     of: usize,

@@ -184,7 +184,9 @@ impl AsyncRead for Connection {
         reading.head = reading.head.saturating_add(new.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {
             this.admitted.limiter().count_overdue();
-            return Poll::Ready(Err(io::Error::other("the peer sends too many control frames")));
+            return Poll::Ready(Err(io::Error::other(
+                "the peer sent too many HTTP/2 control frames, such as pings",
+            )));
         }
         // On HTTP/2, new bytes need not start a request: they may acknowledge a ping, for example.
         let begins = first && this.admitted.requests() > 0 && !this.is_http2();
@@ -217,7 +219,10 @@ impl Connection {
         }
         if self.write_deadline.poll(context).is_ready() {
             self.admitted.limiter().count_overdue();
-            let error = io::Error::new(io::ErrorKind::TimedOut, "the peer does not read");
+            let error = io::Error::new(
+                io::ErrorKind::TimedOut,
+                "write timed out: the peer stopped reading from the connection",
+            );
             return Poll::Ready(Err(error));
         }
         Poll::Pending
@@ -288,7 +293,10 @@ mod tests {
             }
         };
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert_eq!(error.to_string(), "the peer does not read");
+        assert_eq!(
+            error.to_string(),
+            "write timed out: the peer stopped reading from the connection"
+        );
         assert_eq!(limiter.overdue(), 1);
         drop(peer);
     }

@@ -115,8 +115,9 @@ impl ConnectionLimiter {
                 %error,
                 open = self.open(),
                 displaced = self.displaced(),
-                "cannot accept connections for now: new connections wait and idle ones are closed; \
-                 raise the limit of open files to allow more"
+                "cannot accept connections for lack of file descriptors or memory; closing idle \
+                 connections while new connections wait; raise the limit of open files (ulimit \
+                 -n) to allow more connections"
             );
         }
     }
@@ -127,7 +128,10 @@ impl ConnectionLimiter {
         let mut table = self.table();
         if is_due(table.reported_refusal, now) {
             table.reported_refusal = Some(now);
-            tracing::warn!(%refusal, "refused a request");
+            tracing::warn!(
+                %refusal,
+                "refused a request that a web page of another site may have sent"
+            );
         }
     }
 

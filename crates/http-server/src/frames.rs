@@ -85,9 +85,10 @@ impl<B> Frames<B> {
 
 fn given_up(why: AbortReason) -> Status {
     Status::deadline_exceeded(match why {
-        AbortReason::Slow => "the message took too long to arrive",
+        AbortReason::Slow => "the gRPC request message took too long to arrive",
         AbortReason::Displaced => {
-            "the message stalled, and other requests needed the memory that it held; send it again"
+            "the gRPC request message stalled and was dropped to free memory for other requests; \
+             send the request again"
         }
     })
 }

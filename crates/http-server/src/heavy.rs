@@ -38,7 +38,10 @@ pub struct HeavyWork {
 }
 
 impl HeavyWork {
-    #[expect(clippy::new_without_default, reason = "it is for statics")]
+    #[expect(
+        clippy::new_without_default,
+        reason = "`new` initializes statics, which cannot use `Default`"
+    )]
     pub const fn new() -> Self {
         Self { places: LazyLock::new(|| Semaphore::new(part_of_processors(2))) }
     }

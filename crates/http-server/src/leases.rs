@@ -80,7 +80,9 @@ fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
         }
         held -= lease.left.swap(0, Ordering::Relaxed).min(held);
         *lease.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        tracing::warn!("aborted a response that was read too slowly");
+        tracing::warn!(
+            "aborted an HTTP response to free memory, because the client read it too slowly"
+        );
     }
 }
 

@@ -16,7 +16,10 @@ pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, 
         (None, None) => return Ok(None),
         // With `--jsonp`, pages of other sites may send JSONP requests, so such a request must not change the level.
         _ if query_value(query, "jsonp").is_some() => {
-            return Err("A script cannot change the level: leave 'jsonp' out.\n".to_owned());
+            return Err(
+                "A JSONP request cannot change the log level: remove 'jsonp' from the query.\n"
+                    .to_owned(),
+            );
         }
         (Some(level), Some(duration)) => (level, duration),
         (Some(_), None) => return Err("Expecting 'duration=value' in query.\n".to_owned()),
@@ -24,10 +27,11 @@ pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, 
     };
     let number: i32 =
         level.parse().map_err(|_| format!("Failed to convert '{level}' to number.\n"))?;
-    let level = u32::try_from(number)
-        .map_err(|_| format!("Invalid level '{number}': 0 is as the process was started.\n"))?;
+    let level = u32::try_from(number).map_err(|_| {
+        format!("Invalid level '{number}': must be 0 (the log level at startup) or higher.\n")
+    })?;
     let duration = parse_duration(&duration)
-        .map_err(|error| format!("duration is '{duration}': {error}.\n"))?;
+        .map_err(|error| format!("Invalid duration '{duration}': {error}.\n"))?;
     Ok(Some((level, duration)))
 }
 
@@ -44,12 +48,15 @@ mod tests {
         for (query, sentence) in [
             (
                 "level=1&duration=1secs&jsonp=f",
-                "A script cannot change the level: leave 'jsonp' out.\n",
+                "A JSONP request cannot change the log level: remove 'jsonp' from the query.\n",
             ),
             ("level=1", "Expecting 'duration=value' in query.\n"),
             ("duration=1secs", "Expecting 'level=value' in query.\n"),
             ("level=x&duration=1secs", "Failed to convert 'x' to number.\n"),
-            ("level=-1&duration=1secs", "Invalid level '-1': 0 is as the process was started.\n"),
+            (
+                "level=-1&duration=1secs",
+                "Invalid level '-1': must be 0 (the log level at startup) or higher.\n",
+            ),
         ] {
             assert_eq!(parse_log_toggle(Some(query)), Err(sentence.to_owned()), "{query}");
         }

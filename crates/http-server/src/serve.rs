@@ -85,7 +85,7 @@ pub async fn serve(
             continue;
         };
         if let Err(error) = prepare(&stream, limits.peer) {
-            tracing::debug!(%error, "could not set the options of a connection");
+            tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
         let (unread, priority) = (unread.connection(), Priority::default());
         let mut served = Served {
@@ -139,14 +139,17 @@ pub async fn serve(
                 tokio::select! {
                     result = &mut serving => {
                         if let Err(error) = result {
-                            tracing::debug!(error, "a connection was closed");
+                            tracing::debug!(error, "an HTTP connection ended with an error");
                         }
                         return;
                     }
                     () = unread.too_much() => return,
                     () = admitted.evicted() => {
                         if admitted.may_leave() {
-                            tracing::debug!("evicted a connection");
+                            tracing::debug!(
+                                "closed an idle or unauthenticated connection to make room for a \
+                                 new connection"
+                            );
                             return;
                         }
                     }

@@ -64,7 +64,11 @@ impl Lent {
         drop(table);
         if free > 0 {
             let bodies = readers.len();
-            tracing::warn!(bodies, bytes = free, "aborted stalled uploads to free memory");
+            tracing::warn!(
+                bodies,
+                bytes = free,
+                "aborted requests whose bodies had stalled, to free memory for other requests"
+            );
         }
         readers.into_iter().for_each(Waker::wake);
         true

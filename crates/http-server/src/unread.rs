@@ -75,7 +75,8 @@ impl Connections {
             self.reported = Some(now);
             tracing::warn!(
                 connections = std::mem::take(&mut self.closed),
-                "closed connections: their peers do not read answers, or do not complete requests"
+                "closed connections that held too much memory in unread responses or incomplete \
+                 requests"
             );
         }
     }

@@ -35,22 +35,24 @@ pub struct PageRules {
 /// Reason why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PageRefusal {
-    #[error("the request has several `Host` headers; send one")]
+    #[error("the request has several `Host` headers; send only one")]
     SeveralHosts,
     #[error("the request's `Host` is not a host name or address with an optional port")]
     MalformedHost,
     #[error(
-        "'{0}' is not a known name of this server; if clients reach it by this name, start it with --allowed-hosts={0} \
-         (web pages of other sites could otherwise control it)"
+        "'{0}' is not a known name of this server; if clients reach it by this name, start the \
+         server with --allowed-hosts={0} (unknown names are refused to prevent DNS rebinding \
+         attacks)"
     )]
     UnknownHost(String),
     #[error(
-        "a web page of another site sent this request, which is refused; call this server from its own pages or from a \
-         program that is not a browser"
+        "refused a cross-site request: a web page of another site sent it; call this server from \
+         its own pages or from a program that is not a browser"
     )]
     OtherSite,
     #[error(
-        "`jsonp` is refused because every web page could read the answer; start this server with --jsonp to allow that"
+        "`jsonp` is refused because every web page could read the response; start this server \
+         with --jsonp to allow that"
     )]
     Jsonp,
 }

@@ -50,14 +50,15 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
             is_away = false;
         }
         if !std::mem::replace(&mut is_away, true) {
-            let reason = ended
-                .err()
-                .map_or("the authorizer closed the stream".to_owned(), |status| status.to_string());
+            let reason = ended.err().map_or(
+                "the authorizer plugin closed the stream of ACL updates".to_owned(),
+                |status| status.to_string(),
+            );
             tracing::warn!(
                 socket = %socket.display(),
                 reason,
-                "the authorizer does not answer; keeping its last ACLs, or denying everything if it \
-                 never sent any"
+                "the authorizer plugin does not answer; its last ACLs stay in effect, and if it \
+                 never sent ACLs, every action is denied"
             );
         }
         tokio::time::sleep(retry).await;
@@ -83,11 +84,14 @@ async fn listen(
                     is_news
                 });
                 if is_news {
-                    tracing::info!("received new ACLs from the authorizer");
+                    tracing::info!("received new ACLs from the authorizer plugin");
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "the authorizer sent invalid ACLs; keeping the previous ACLs");
+                tracing::error!(
+                    %error,
+                    "the authorizer plugin sent invalid ACLs; keeping the previous ACLs"
+                );
             }
         }
     }

@@ -8,17 +8,23 @@ use crate::UpdateStreams;
 /// A violated invariant, which indicates a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("stream {stream}: an update follows the terminal one")]
+    #[error("status update stream {stream}: an update is queued after the terminal update")]
     AfterTerminal { stream: String },
-    #[error("stream {stream}: two updates have the uuid {uuid}")]
+    #[error("status update stream {stream}: two updates have the uuid {uuid}")]
     RepeatedUuid { stream: String, uuid: String },
     #[error(
-        "stream {stream}: its timer is {timer:?} but is not in the timer list, or has no update"
+        "status update stream {stream} has a retry timer due at {timer:?}, but the timer is \
+         missing from the timer list or the stream has no update to resend"
     )]
     Timer { stream: String, timer: Option<u64> },
-    #[error("stream {stream}: an update is in flight on a connection but has no retry timer")]
+    #[error(
+        "status update stream {stream}: an unacknowledged update was sent but has no retry timer"
+    )]
     NoBackstop { stream: String },
-    #[error("the timer list has {timers} entries, but {armed} streams have a retry timer")]
+    #[error(
+        "the retry timer list has {timers} entries, but {armed} status update streams have a \
+         retry timer"
+    )]
     StrayTimers { timers: usize, armed: usize },
 }
 

@@ -38,7 +38,7 @@ pub enum Pushed {
 /// Reason why an update was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    #[error("the stream already has its terminal update")]
+    #[error("cannot queue a status update: the task or operation already has a terminal update")]
     AfterTerminal,
 }
 
@@ -56,11 +56,16 @@ pub enum Acknowledged {
 /// An acknowledgement that matches no update. The owner should count and drop it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcknowledgement {
-    #[error("there is no such stream of updates")]
+    #[error("the acknowledgement is for a task or operation that has no status update stream")]
     UnknownStream,
-    #[error("no update waits for an acknowledgement")]
+    #[error(
+        "unexpected acknowledgement: the task or operation has no unacknowledged status update"
+    )]
     NothingInFlight,
-    #[error("update {in_flight} waits for its acknowledgement, not {acknowledged}")]
+    #[error(
+        "expected an acknowledgement of status update {in_flight}, but received one for \
+         {acknowledged}"
+    )]
     WrongUuid { in_flight: Uuid16, acknowledged: Uuid16 },
 }
 

@@ -94,7 +94,9 @@ impl Batch {
     /// prefix has no upper bound.
     pub fn add_delete_prefix(&mut self, family: &'static str, prefix: impl Into<Vec<u8>>) {
         let from = prefix.into();
-        let to = prefix_end(&from).expect("the prefix must contain a byte below 0xff");
+        let to = prefix_end(&from).expect(
+            "a key prefix to delete must contain a byte below 0xff, or its key range has no end",
+        );
         self.changes.push(BatchOp::DeleteRange { family, from, to });
     }
 

@@ -93,7 +93,7 @@ impl fmt::Display for Shortage {
         let dir = self.dir.display();
         let free = mib(self.free);
         if self.quota {
-            write!(f, "the quota of {dir} is used up")?;
+            write!(f, "the disk quota of {dir} is used up")?;
         } else if self.full {
             write!(f, "the file system of {dir} is full ({free} MiB left)")?;
         } else {
@@ -105,7 +105,7 @@ impl fmt::Display for Shortage {
         }
         let restart =
             if self.quota { "the daemon then restarts itself" } else { "no restart is needed" };
-        write!(f, ": nothing new is accepted; free some space there and try again, {restart}")
+        write!(f, ": new work is rejected; free some space there and try again ({restart})")
     }
 }
 
@@ -151,7 +151,10 @@ impl SpaceMonitor {
             if low {
                 tracing::warn!("{shortage}");
             } else {
-                tracing::info!(store = %self.dir.display(), free_bytes = room.free, "disk has space again; accepting new work");
+                tracing::info!(
+                    store = %self.dir.display(), free_bytes = room.free,
+                    "the store's disk has free space again; accepting new work"
+                );
             }
         }
         if low { Err(shortage) } else { Ok(()) }
@@ -170,7 +173,10 @@ impl SpaceMonitor {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
                 // The store works without a reserve; it only copes less well with a full disk.
                 Err(error) => {
-                    tracing::debug!(store = %self.dir.display(), %error, "could not create the reserve file");
+                    tracing::debug!(
+                        store = %self.dir.display(), %error,
+                        "could not create the file that reserves disk space for the store"
+                    );
                     self.release_reserve();
                 }
             }
@@ -231,14 +237,15 @@ mod tests {
         };
         assert_eq!(
             low.to_string(),
-            "the file system of /data/store has 5.5 MiB left, and 64.0 MiB are reserved for running \
-             work: nothing new is accepted; free some space there and try again, no restart is needed"
+            "the file system of /data/store has 5.5 MiB left, and 64.0 MiB are reserved for \
+             running work: new work is rejected; free some space there and try again (no restart \
+             is needed)"
         );
         let full = Shortage { full: true, free: 0, ..low };
-        assert!(full.to_string().contains("/data/store is full (0.0 MiB left): nothing new"));
+        assert!(full.to_string().contains("/data/store is full (0.0 MiB left): new work"));
         let quota = Shortage { quota: true, ..full };
         let text = quota.to_string();
-        assert!(text.starts_with("the quota of /data/store is used up: nothing new"), "{text}");
+        assert!(text.starts_with("the disk quota of /data/store is used up: new work"), "{text}");
     }
 
     #[test]

@@ -25,16 +25,18 @@ impl EngineError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(
-        "store directory {dir} is a file, not a directory; name a directory or move the file away"
+        "store directory {dir} is a file, not a directory; specify a directory or move the file \
+         away"
     )]
     NotADirectory { dir: PathBuf },
 
     #[error(
-        "directory {dir} holds {found:?} and no Mezzo store; name an empty directory or one that Mezzo made"
+        "directory {dir} contains {found:?} but no Mezzo store; use an empty directory or a \
+         directory that Mezzo created"
     )]
     NotAStore { dir: PathBuf, found: String },
 
-    #[error("store {dir} is in use by {holder}; stop that process or name another directory")]
+    #[error("store {dir} is in use by {holder}; stop that process or use another directory")]
     Locked { dir: PathBuf, holder: String },
 
     #[error(
@@ -44,16 +46,20 @@ pub enum OpenError {
     Denied { dir: PathBuf },
 
     #[error(
-        "store directory {dir} is on a file system that is mounted read-only; remount it or name \
-         another directory"
+        "store directory {dir} is on a file system that is mounted read-only; remount it writable \
+         or use another directory"
     )]
     ReadOnly { dir: PathBuf },
 
-    #[error("no space left on the file system of store directory {dir}; free some and start again")]
+    #[error(
+        "no space left on the file system of store directory {dir}; free some space and start \
+         this process again"
+    )]
     OutOfSpace { dir: PathBuf },
 
     #[error(
-        "store {dir} has format {found}, written by a newer Mezzo; this one reads formats up to {supported}: use the newer binary"
+        "store {dir} has format {found}, written by a newer Mezzo; this version reads formats up \
+         to {supported}: use the newer binary"
     )]
     NewerFormat { dir: PathBuf, found: u32, supported: u32 },
 
@@ -63,12 +69,14 @@ pub enum OpenError {
     OtherKind { dir: PathBuf, found: String, expected: &'static str },
 
     #[error(
-        "store {dir} belongs to {found:?}, not to {expected:?}; name the directory of {expected:?}"
+        "store {dir} belongs to {found:?}, not to {expected:?}; use the directory that belongs to \
+         {expected:?}"
     )]
     OtherOwner { dir: PathBuf, found: String, expected: String },
 
     #[error(
-        "store {dir} is damaged; `mezzo {kind} repair` shows what can be saved and saves it, or restore it from a copy"
+        "store {dir} is damaged; run `mezzo {kind} repair` to see which records can be recovered, \
+         or restore the store from a backup"
     )]
     Damaged {
         dir: PathBuf,
@@ -79,8 +87,8 @@ pub enum OpenError {
 
     #[error(
         "the write-ahead log of store {dir} is damaged at byte {offset} of {log}, which affects \
-         records that were already synced; `mezzo {kind} repair` shows what can be saved and saves \
-         it, or restore the store from a copy"
+         records that were already synced; run `mezzo {kind} repair` to see which records can be \
+         recovered, or restore the store from a backup"
     )]
     DamagedLog { dir: PathBuf, kind: &'static str, log: String, offset: u64 },
 
@@ -111,13 +119,14 @@ pub enum OpenError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     #[error(
-        "the file system of store {dir} is full, or its disk too slow, and too many writes are \
+        "the file system of store {dir} is full, or its disk is too slow, and too many writes are \
          waiting in memory; free some space there or repair the disk, and start this process again"
     )]
     TooMuchHeld { dir: PathBuf },
 
     #[error(
-        "store directory {dir} was removed, replaced or unmounted under this process; bring it back and start this process again"
+        "store directory {dir} was removed, replaced or unmounted while this process was using \
+         it; restore the directory and start this process again"
     )]
     Gone { dir: PathBuf },
 
@@ -132,8 +141,8 @@ pub enum WriteError {
     },
 
     #[error(
-        "store {dir} could not be written; see the kernel's log (dmesg) for a disk failure, repair \
-         it, and start this process again"
+        "store {dir} could not be written; see the kernel's log (dmesg) for a disk failure, \
+         repair the disk, and start this process again"
     )]
     Failed {
         dir: PathBuf,
@@ -144,13 +153,15 @@ pub enum WriteError {
     /// The quota was exceeded and has space again, so the store must be reopened. RocksDB recovers by itself from a
     /// full disk, but not from an exceeded quota.
     #[error(
-        "the quota of store {dir} was used up and has room again; start this process again to reopen the store"
+        "the disk quota of store {dir} was used up and has free space again; start this process \
+         again to reopen the store"
     )]
     Reopen { dir: PathBuf },
 
     /// An earlier write or sync failed.
     #[error(
-        "store {dir} rejects writes because an earlier write failed; see that failure, then restart this process"
+        "store {dir} rejects writes because an earlier write failed; fix the cause of that \
+         failure, then restart this process"
     )]
     Refusing {
         dir: PathBuf,

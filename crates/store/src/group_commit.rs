@@ -277,13 +277,13 @@ impl GroupCommit {
         let message = match out_of_space {
             OutOfSpace::Space => {
                 self.space_monitor.release_reserve();
-                "no space left on the file system of the store: writes are waiting in memory; free some space, no \
-                 restart is needed"
+                "no space left on the file system of the store: writes are waiting in memory; \
+                 free some space (no restart is needed)"
             }
             // Do not delete the reserve file now: its space is needed to reopen the store.
             OutOfSpace::Quota => {
-                "the quota of the store is used up: writes cannot be confirmed; free some space, and the daemon \
-                 restarts itself to reopen the store"
+                "the disk quota of the store is used up: writes cannot be synced to disk; free \
+                 some space, and the daemon then restarts itself to reopen the store"
             }
         };
         tracing::error!(store = %self.dir.display(), "{message}");
@@ -293,7 +293,7 @@ impl GroupCommit {
     fn remember(&self, state: &mut State, error: WriteError) -> WriteError {
         if state.failure.is_none() {
             tracing::error!(store = %self.dir.display(), error = %error, source = ?std::error::Error::source(&error),
-                "the store failed and takes no more writes");
+                "the store failed and rejects all further writes");
             state.failure = Some(error.clone());
             self.wake.notify_all();
         }
@@ -404,7 +404,11 @@ impl GroupCommit {
             self.space_monitor.maintain_reserve();
             // A failure only makes syncs slower.
             if let Err(error) = preallocation::extend(&self.dir) {
-                tracing::debug!(store = %self.dir.display(), %error, "could not extend the write-ahead log file");
+                tracing::debug!(
+                    store = %self.dir.display(), %error,
+                    "could not extend the write-ahead log file to its preallocated size; syncs \
+                     may be slower"
+                );
             }
         }
         Ok(Synced::To(sequence))
@@ -495,7 +499,10 @@ impl GroupCommit {
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();
-                tracing::info!(store = %self.dir.display(), seconds, held, waiting, "there is space again: the store resumes writing");
+                tracing::info!(
+                    store = %self.dir.display(), seconds, held, waiting,
+                    "the disk has free space again: the store resumes writing"
+                );
             }
             // Record errors other than out-of-space as fatal; the main loop handles them.
             Err(error) => {

@@ -37,7 +37,7 @@ impl fmt::Display for RepairReport {
         let dir = self.dir.display();
         let kept: Vec<_> = self.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
         if self.is_sound() {
-            return writeln!(f, "store {dir} is sound: {}", kept.join(", "));
+            return writeln!(f, "store {dir} is intact: {}", kept.join(", "));
         }
         writeln!(f, "store {dir} is damaged")?;
         for (mark, lines) in
@@ -69,7 +69,7 @@ mod tests {
             kept: vec![("tasks", 3), ("containers", 2)],
             ..RepairReport::default()
         };
-        assert_eq!(report.to_string(), "store /w/meta is sound: 3 tasks, 2 containers\n");
+        assert_eq!(report.to_string(), "store /w/meta is intact: 3 tasks, 2 containers\n");
         report.lost.push("task 't'".to_owned());
         let text = report.to_string();
         assert!(text.contains("is damaged\n  lost: task 't'\n"), "{text}");

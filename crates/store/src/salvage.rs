@@ -41,17 +41,17 @@ pub enum SalvageError {
     #[error(transparent)]
     NotOurs(OpenError),
 
-    #[error("could not use {path}")]
+    #[error("the repair could not access {path}")]
     File {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
 
-    #[error("could not make the new store")]
+    #[error("could not create the repaired store")]
     Open(#[source] OpenError),
 
-    #[error("could not fill the new store")]
+    #[error("could not write the recovered records to the repaired store")]
     Write(#[source] WriteError),
 }
 
@@ -82,10 +82,14 @@ impl Salvage {
         match wal::check(dir) {
             Ok(Some(damage)) if damage.is_loss => {
                 let (log, offset) = (damage.log(), damage.offset);
-                salvage.damage.push(format!("{log} is damaged at byte {offset}"));
+                salvage
+                    .damage
+                    .push(format!("the write-ahead log {log} is damaged at byte {offset}"));
             }
             Ok(_) => {}
-            Err(error) => salvage.damage.push(format!("the log cannot be read: {error}")),
+            Err(error) => {
+                salvage.damage.push(format!("the write-ahead log cannot be read: {error}"))
+            }
         }
         let sound = salvage.read_as_it_is(dir, layout)?;
         if !sound {
@@ -169,7 +173,7 @@ impl Salvage {
         let db = match open_for_reading(dir) {
             Ok(db) => db,
             Err(error) => {
-                self.damage.push(format!("it cannot be opened: {error}"));
+                self.damage.push(format!("the database cannot be opened: {error}"));
                 return Ok(false);
             }
         };
@@ -193,7 +197,9 @@ impl Salvage {
                 check_marker(&db, dir, layout)?;
                 pieces.take(&db, layout);
             }
-            Err(error) => self.damage.push(format!("no table can be read: {error}")),
+            Err(error) => self
+                .damage
+                .push(format!("none of the database's table (SST) files can be read: {error}")),
         }
         // A leftover copy only wastes space.
         let _ = fs::remove_dir_all(&copy);
@@ -235,7 +241,9 @@ impl Salvage {
                 }
             }
             if let Some(error) = damaged {
-                self.damage.push(format!("records of '{family}' cannot be read: {error}"));
+                self.damage.push(format!(
+                    "records of the column family '{family}' cannot be read: {error}"
+                ));
             }
         }
     }

@@ -146,7 +146,7 @@ impl Disk {
         if !state.failing {
             return Ok(());
         }
-        let source = EngineError::simulated("the simulated disk fails");
+        let source = EngineError::simulated("injected write failure of the simulated disk");
         Err(WriteError::Failed { dir: self.dir.to_path_buf(), source })
     }
 

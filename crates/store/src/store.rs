@@ -278,7 +278,7 @@ impl Drop for Rocks {
             syncer.filter(|syncer| syncer.thread().id() != std::thread::current().id())
             && syncer.join().is_err()
         {
-            tracing::error!(store = %self.group.dir.display(), "the sync thread panicked");
+            tracing::error!(store = %self.group.dir.display(), "the store's sync thread panicked");
         }
     }
 }

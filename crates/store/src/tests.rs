@@ -262,7 +262,7 @@ fn a_foreign_directory_is_refused_and_left_alone() {
     let dir = TempDir::new().expect("a directory");
     fs::write(dir.path().join("thesis.tex"), "years of work").expect("writes");
     let text = refusal(dir.path(), &layout());
-    assert!(text.contains("holds \"thesis.tex\" and no Mezzo store"), "{text}");
+    assert!(text.contains("contains \"thesis.tex\" but no Mezzo store"), "{text}");
     assert_eq!(fs::read_dir(dir.path()).expect("lists").count(), 1);
 
     let file = dir.path().join("thesis.tex");
@@ -275,7 +275,7 @@ fn a_foreign_directory_is_refused_and_left_alone() {
     drop(db);
     assert!(
         refusal(other.path(), &layout())
-            .contains("holds \"a RocksDB database\" and no Mezzo store")
+            .contains("contains \"a RocksDB database\" but no Mezzo store")
     );
 }
 
@@ -295,7 +295,7 @@ fn kind_and_format_are_checked() {
     assert!(text.contains("belongs to a Mezzo test, not to a Mezzo other"), "{text}");
     let text = refusal(dir.path(), &Layout::new("test", 1, [NUMBERS]));
     assert!(
-        text.contains("has format 2, written by a newer Mezzo; this one reads formats up to 1"),
+        text.contains("has format 2, written by a newer Mezzo; this version reads formats up to 1"),
         "{text}"
     );
     // A newer binary opens an older format, and a layout that lacks a family leaves it alone.
@@ -337,7 +337,7 @@ fn damaged_store_error_suggests_repair() {
         }
     }
     let text = refusal(dir.path(), &layout());
-    assert!(text.contains("is damaged; `mezzo test repair` shows what can be saved"), "{text}");
+    assert!(text.contains("is damaged; run `mezzo test repair`"), "{text}");
 }
 
 #[test]

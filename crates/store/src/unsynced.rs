@@ -9,7 +9,7 @@ use crate::ticket::Ticket;
 
 /// A batch written by [`Store::write_unsynced`](crate::Store::write_unsynced). If this is dropped, the next
 /// sync covers the batch.
-#[must_use = "the write is durable only when this has been waited for"]
+#[must_use = "the write is durable only after `wait` has returned `Ok`"]
 pub struct Unsynced {
     backend: Backend,
 }

@@ -98,7 +98,9 @@ impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
 pub(crate) fn handle<'a>(db: &'a DB, family: &str) -> &'a ColumnFamily {
     match db.cf_handle(family) {
         Some(handle) => handle,
-        None => panic!("family {family:?} is not in the layout that the store was opened with"),
+        None => {
+            panic!("column family {family:?} is not in the layout that the store was opened with")
+        }
     }
 }
 

@@ -321,7 +321,7 @@ fn the_lock_names_its_holder() {
     assert!(matches!(error, OpenError::Locked { .. }), "{error:?}");
     let text = error.to_string();
     assert!(text.contains(&format!("is in use by process {} (", other.child.id())), "{text}");
-    assert!(text.contains("stop that process or name another directory"), "{text}");
+    assert!(text.contains("stop that process or use another directory"), "{text}");
     drop(other.child.stdin.take());
     assert!(other.child.wait().expect("ends").success());
     Store::open(dir.path(), &layout()).expect("free again");
@@ -352,7 +352,7 @@ fn writes_wait_for_space_on_full_disk() {
     let (_dir, mounted, store) = mountable();
     let mut other = Other::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
     let low = other.next().expect("fills it");
-    assert!(low.contains("are reserved for running work: nothing new is accepted"), "{low}");
+    assert!(low.contains("are reserved for running work: new work is rejected"), "{low}");
     let full = other.next().expect("writes on");
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
     assert_eq!(other.next().as_deref(), Some("done"));
@@ -373,9 +373,9 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
     );
     let mut other = Other::start("outlives_a_used_up_quota", &store, Some(&setup));
     let used = other.next().expect("fills it");
-    assert!(used.contains("the quota of ") && used.contains("is used up: nothing new"), "{used}");
+    assert!(used.contains("the disk quota of ") && used.contains("is used up: new work"), "{used}");
     let reopen = other.next().expect("waits");
-    assert!(reopen.contains("was used up and has room again"), "{reopen}");
+    assert!(reopen.contains("was used up and has free space again"), "{reopen}");
     assert_eq!(other.next().as_deref(), Some("done"));
     assert!(other.child.wait().expect("ends").success());
 }
@@ -403,7 +403,7 @@ fn a_directory_that_vanishes_is_noticed() {
     fs::remove_dir_all(&store).expect("removes");
     drop(other.child.stdin.take());
     let text = other.next().expect("notices");
-    assert!(text.contains("was removed, replaced or unmounted under this process"), "{text}");
+    assert!(text.contains("was removed, replaced or unmounted while this process"), "{text}");
 }
 
 #[test]

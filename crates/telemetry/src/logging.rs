@@ -30,7 +30,7 @@ pub enum LogError {
         #[source]
         source: ParseError,
     },
-    #[error("logging was set up twice")]
+    #[error("could not set up logging: a logger is already installed in this process")]
     Twice(#[source] TryInitError),
 }
 

@@ -95,7 +95,7 @@ impl Metrics {
     pub fn counter(&self, name: &str) -> Counter {
         match self.hold(name, || Held::Counter(Counter::default())) {
             Held::Counter(counter) => counter,
-            _ => panic!("the metric {name} is not a counter"),
+            _ => panic!("the metric {name} is already registered, but not as a counter"),
         }
     }
 
@@ -106,7 +106,7 @@ impl Metrics {
     pub fn gauge(&self, name: &str) -> Gauge {
         match self.hold(name, || Held::Gauge(Gauge::default())) {
             Held::Gauge(gauge) => gauge,
-            _ => panic!("the metric {name} is not a gauge"),
+            _ => panic!("the metric {name} is already registered, but not as a gauge"),
         }
     }
 
@@ -117,7 +117,7 @@ impl Metrics {
     pub fn timer(&self, name: &str) -> Timer {
         match self.hold(name, || Held::Timer(Timer::new())) {
             Held::Timer(timer) => timer,
-            _ => panic!("the metric {name} is not a timer"),
+            _ => panic!("the metric {name} is already registered, but not as a timer"),
         }
     }
 
@@ -355,7 +355,9 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "the metric master/elected is not a counter")]
+    #[should_panic(
+        expected = "the metric master/elected is already registered, but not as a counter"
+    )]
     fn reusing_name_for_another_kind_panics() {
         let metrics = Metrics::new();
         metrics.gauge("master/elected");

@@ -106,7 +106,10 @@ impl Peer {
 
     fn notify(&self, message: &str) {
         if let Err(error) = self.socket.send_to_addr(message.as_bytes(), &self.address) {
-            tracing::debug!(%error, "could not notify the service manager");
+            tracing::debug!(
+                %error,
+                "could not send a notification to the service manager (systemd)"
+            );
         }
     }
 }

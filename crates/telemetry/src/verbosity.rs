@@ -75,7 +75,7 @@ impl Verbosity {
             state.level = level;
             // This fails only if the subscriber is gone, at process exit.
             self.filter.reload(filter(&self.original, level)).ok();
-            tracing::info!(level, "the verbosity of the log was set");
+            tracing::info!(level, "changed the log verbosity");
         }
         state.order
     }

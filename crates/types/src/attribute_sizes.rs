@@ -12,10 +12,11 @@ const ATTRIBUTE_BYTES_MAX: usize = 1024;
 /// Attributes that are too many or too long.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeSizeError {
-    #[error("there are {count} attributes: an agent may have at most {ATTRIBUTES_MAX}")]
+    #[error("the agent has {count} attributes, but may have at most {ATTRIBUTES_MAX}")]
     Count { count: usize },
     #[error(
-        "attribute {number} has {bytes} bytes in its name or text: each may have at most {ATTRIBUTE_BYTES_MAX}"
+        "attribute {number} has {bytes} bytes in its name or text value; the limit for each is \
+         {ATTRIBUTE_BYTES_MAX} bytes"
     )]
     Bytes { number: usize, bytes: usize },
 }

@@ -45,7 +45,7 @@ pub struct AttributeError {
 pub enum AttributeFault {
     #[error("it has no name")]
     NoName,
-    #[error("its type is {0}; attributes are SCALAR, RANGES or TEXT")]
+    #[error("its type is {0}; an attribute's type must be SCALAR, RANGES or TEXT")]
     Type(String),
     #[error("its type is {kind} but it has no `{field}`")]
     NoValue { kind: &'static str, field: &'static str },
@@ -59,9 +59,9 @@ pub enum ParseAttributesError {
     #[error("{0}")]
     Syntax(SyntaxError),
     /// The text is not a JSON array. `reason` ends with the line and the column.
-    #[error("not a JSON array: {reason}")]
+    #[error("the attributes are not a valid JSON array: {reason}")]
     NotJson { reason: String },
-    #[error("attribute {} is not an Attribute message: {error}", .index + 1)]
+    #[error("attribute {} is not a valid Attribute message: {error}", .index + 1)]
     Message { index: usize, error: JsonError },
     #[error("{0}")]
     Attribute(AttributeError),
@@ -285,7 +285,7 @@ mod tests {
         assert_eq!(say("a:[1-x]"), "column 6: expected a whole number, found `x`");
         assert_eq!(
             say(r#"[{"name":"a","type":"SET","set":{"item":["x"]}}]"#),
-            "attribute 1 (`a`): its type is SET; attributes are SCALAR, RANGES or TEXT"
+            "attribute 1 (`a`): its type is SET; an attribute's type must be SCALAR, RANGES or TEXT"
         );
     }
 }

@@ -124,8 +124,8 @@ impl ContainerRequest {
             return Err(ContainerError::new("container.network_infos", NO_NETWORKS));
         }
         if info.tty_info.is_some() {
-            let rule =
-                "clients cannot attach to a task yet; remove it, or use the Docker parameter tty";
+            let rule = "attaching to a task's terminal is not supported yet; remove this field, or use \
+                 the Docker parameter tty";
             return Err(ContainerError::new("container.tty_info", rule));
         }
         request.hostname = info.hostname.clone().filter(|name| !name.is_empty());
@@ -143,12 +143,13 @@ impl ContainerRequest {
         match (info.r#type == Type::Docker as i32, &info.docker) {
             (true, Some(docker)) => request.read_docker_info(docker)?,
             (true, None) => {
-                let rule = "a container of type DOCKER needs it; set container.docker.image";
+                let rule =
+                    "a container of type DOCKER requires this field; set container.docker.image";
                 return Err(ContainerError::new("container.docker is missing", rule));
             }
             (false, Some(_)) if image.is_none() => {
-                let rule =
-                    "it needs container.type DOCKER; for type MESOS set container.mesos.image";
+                let rule = "this field requires container.type DOCKER; for type MESOS set \
+                     container.mesos.image";
                 return Err(ContainerError::new("container.docker", rule));
             }
             (false, _) => request.image = image.map(ImageRequest::parse).transpose()?,
@@ -213,8 +214,8 @@ impl ContainerRequest {
     }
 }
 
-const NO_NETWORKS: &str = "this version of Mezzo has no container networks; use the network of the host, and \
-                           request ports as resources";
+const NO_NETWORKS: &str = "this version of Mezzo has no container networks; use the network of the host, and request \
+     ports as resources";
 
 /// Maximum length of an image name, which may contain the path of an archive.
 const IMAGE_NAME_BYTES_MAX: usize = 4096;
@@ -226,9 +227,10 @@ impl ImageRequest {
             let rule = "only Docker and OCI images are supported; set type DOCKER and docker.name";
             return Err(ContainerError::new("the type of an image", rule));
         };
-        #[expect(deprecated, reason = "it must not be ignored")]
+        #[expect(deprecated, reason = "the deprecated field must be refused, not silently ignored")]
         if docker.credential.is_some() {
-            let rule = "it would be stored in plain text; pass a Docker configuration file in docker.config";
+            let rule = "this field is not supported, because the password would be stored in plain text; \
+                 pass a Docker configuration file in docker.config";
             return Err(ContainerError::new("docker.credential of an image", rule));
         }
         ImageRequest::new(&docker.name, !image.cached(), docker.config.as_ref())

@@ -8,8 +8,8 @@ use mezzo_proto::v1::domain_info::fault_domain::{RegionInfo, ZoneInfo};
 /// An error from parsing a fault domain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not REGION/ZONE, such as eu-1/eu-1a, nor a domain in Mesos' JSON, \
-     {{\"fault_domain\":{{\"region\":{{\"name\":\"eu-1\"}},\"zone\":{{\"name\":\"eu-1a\"}}}}}}"
+    "invalid fault domain `{0}`: use REGION/ZONE, such as eu-1/eu-1a, or Mesos' JSON format, such \
+     as {{\"fault_domain\":{{\"region\":{{\"name\":\"eu-1\"}},\"zone\":{{\"name\":\"eu-1a\"}}}}}}"
 )]
 pub struct DomainError(String);
 

@@ -195,7 +195,7 @@ pub enum IdError {
     Empty,
     #[error("is {length} bytes long; at most {ID_MAX_BYTES} are allowed")]
     TooLong { length: usize },
-    #[error("`{0}` names a directory; choose another id")]
+    #[error("`{0}` is not allowed, because ids are used as directory names; choose another id")]
     Directory(String),
     #[error(
         "`{id}` has the character {character:?} at position {position}; slashes, backslashes and control characters are not allowed"
@@ -254,7 +254,10 @@ mod tests {
         assert_eq!(validate_id("job.1_x-é"), Ok(()));
         let say = |id: &str| validate_id(id).unwrap_err().to_string();
         assert_eq!(say(""), "must not be empty");
-        assert_eq!(say(".."), "`..` names a directory; choose another id");
+        assert_eq!(
+            say(".."),
+            "`..` is not allowed, because ids are used as directory names; choose another id"
+        );
         assert_eq!(
             say("a/b"),
             "`a/b` has the character '/' at position 2; slashes, backslashes and control characters are not allowed"

@@ -9,7 +9,7 @@ pub struct ItemSet(Vec<Arc<str>>);
 
 /// The error for a duplicate item.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the item `{0}` appears twice")]
+#[error("the item `{0}` appears twice in the set")]
 pub struct RepeatedItem(pub String);
 
 impl ItemSet {
@@ -94,7 +94,7 @@ mod tests {
         assert!(!set.contains_item("b"));
         assert_eq!(
             ItemSet::from_items(["x", "y", "x"]).unwrap_err().to_string(),
-            "the item `x` appears twice"
+            "the item `x` appears twice in the set"
         );
     }
 }

@@ -37,11 +37,14 @@ pub struct ResourceError {
 pub enum ResourceFault {
     #[error("it has no name")]
     NoName,
-    #[error("its type is {0}; resources are SCALAR, RANGES or SET")]
+    #[error("its type is {0}; a resource's type must be SCALAR, RANGES or SET")]
     Type(String),
     #[error("its type is {kind} but it has no `{field}`")]
     NoValue { kind: &'static str, field: &'static str },
-    #[error("its type is {kind} but it also has `{field}`; a resource has one value")]
+    #[error(
+        "its type is {kind} but it also has `{field}`; set only the value field that matches the \
+         type"
+    )]
     TwoValues { kind: &'static str, field: &'static str },
     #[error("its amount {value} {error}")]
     Amount { value: f64, error: ScalarError },
@@ -60,26 +63,34 @@ pub enum ResourceFault {
     #[error("{0}")]
     Role(RoleError),
     #[error(
-        "it has `role` or `reservation` beside `reservations`, and they disagree; use `reservations` alone"
+        "its deprecated field `role` or `reservation` contradicts its field `reservations`; set \
+         only `reservations`"
     )]
     BothFormats,
-    #[error("role `*` cannot be reserved; set `role` to the role the reservation is for")]
+    #[error(
+        "resources cannot be reserved for role `*`, which means unreserved; set `role` to a named \
+         role"
+    )]
     ReservedForNobody,
-    #[error("`reservation.{0}` is valid only in the list `reservations`; use that list")]
+    #[error(
+        "`{0}` must not be set in the deprecated field `reservation`; describe the reservation as \
+         an entry of the list `reservations` instead"
+    )]
     NewerField(&'static str),
-    #[error("level {level} of `reservations` has no `{field}`")]
+    #[error("entry {level} of `reservations` has no `{field}`")]
     NoReservationField { level: usize, field: &'static str },
-    #[error("level {level} of `reservations` is STATIC; only the first can be")]
+    #[error("entry {level} of `reservations` is STATIC; only the first entry may be STATIC")]
     StaticRefinement { level: usize },
     #[error(
-        "role `{role}` of level {level} of `reservations` is not below role `{above}` of the level before"
+        "role `{role}` in entry {level} of `reservations` must be a subrole of `{above}`, the \
+         role in the previous entry"
     )]
     NotBelow { level: usize, role: String, above: String },
-    #[error("it has `disk`, which only resources named `disk` can have")]
+    #[error("it sets the field `disk`, which is allowed only for the resource named `disk`")]
     DiskInfo,
     #[error("its `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW")]
     DiskSourceType,
-    #[error("its `disk.source.{0}` does not match the type of the source")]
+    #[error("its `disk.source.{0}` does not match its `disk.source.type`")]
     DiskSourceField(&'static str),
     #[error("its `disk.persistence.id` {0}")]
     PersistenceId(crate::IdError),

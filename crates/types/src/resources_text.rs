@@ -30,11 +30,11 @@ pub enum ParseResourcesError {
     #[error("{0}")]
     Syntax(SyntaxError),
     /// The text is not valid JSON. `reason` ends with the line and the column.
-    #[error("not JSON: {reason}")]
+    #[error("the resources are not valid JSON: {reason}")]
     NotJson { reason: String },
     #[error("expected a JSON array of Resource messages, found {found}")]
     NotAnArray { found: &'static str },
-    #[error("resource {} is not a Resource message: {error}", .index + 1)]
+    #[error("resource {} is not a valid Resource message: {error}", .index + 1)]
     Message { index: usize, error: JsonError },
     #[error("{0}")]
     Resource(ResourceError),
@@ -71,7 +71,7 @@ impl std::str::FromStr for Resources {
     }
 }
 
-#[expect(deprecated, reason = "the older format is read for as long as operators write it")]
+#[expect(deprecated, reason = "operators still write the older format")]
 fn give_role(message: &mut v1::Resource, default_role: &str) {
     if message.reservations.is_empty() && message.role.is_none() {
         message.role = Some(default_role.to_owned());
@@ -236,7 +236,7 @@ mod tests {
             ("ports:[a-2]", "column 8: expected a whole number, found `a`".into()),
             ("ports:[1-99999999999999999999]", "column 10: expected a whole number of at most 18446744073709551615, found `99999999999999999999`".into()),
             ("s:{a,,b}", "column 6: expected an item between the commas, found nothing".into()),
-            ("s:{a,b,a}", "column 8: expected each item of a set once, found `a`".into()),
+            ("s:{a,b,a}", "column 8: expected no duplicate items in the set, found `a`".into()),
             ("s:{a", "column 5: expected `}` at the end of the set, found nothing".into()),
         ];
         for (text, sentence) in cases {
@@ -263,7 +263,10 @@ mod tests {
 
     #[test]
     fn json_errors_give_reason() {
-        assert_eq!(refuse("[}"), "not JSON: expected value at line 1 column 2");
+        assert_eq!(
+            refuse("[}"),
+            "the resources are not valid JSON: expected value at line 1 column 2"
+        );
         assert_eq!(
             refuse("{}"),
             "expected a JSON array of Resource messages, found an object; put it in [ ]"
@@ -272,7 +275,8 @@ mod tests {
             refuse(
                 r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1}},{"name":"x","type":"SCALAR","scalar":{"value":"y"}}]"#
             ),
-            "resource 2 is not a Resource message: field 'scalar.value': expected a number, got the string \"y\""
+            "resource 2 is not a valid Resource message: field 'scalar.value': expected a number, \
+             got the string \"y\""
         );
         assert_eq!(
             refuse(r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]"#),

@@ -12,7 +12,7 @@ pub struct Scalar(i64);
 pub enum ScalarError {
     #[error("is not a finite number")]
     NotFinite,
-    #[error("is beyond 10^12, the largest amount")]
+    #[error("exceeds the maximum of 10^12")]
     TooLarge,
 }
 

@@ -196,7 +196,7 @@ fn set(span: Span<'_>) -> Result<ItemSet, SyntaxError> {
             return Err(part.expected("an item between the commas"));
         }
         if seen.contains_item(part.text()) {
-            return Err(part.expected("each item of a set once"));
+            return Err(part.expected("no duplicate items in the set"));
         }
         seen.add(&ItemSet::single(part.text()));
     }

@@ -47,7 +47,10 @@ impl Value {
             (Value::Scalar(held), Value::Scalar(more)) => *held = held.saturating_add(*more),
             (Value::Ranges(held), Value::Ranges(more)) => held.add(more),
             (Value::Set(held), Value::Set(more)) => held.add(more),
-            _ => debug_assert!(false, "values of different kinds were added"),
+            _ => debug_assert!(
+                false,
+                "cannot add resource values of different types (scalar, ranges, set)"
+            ),
         }
     }
 
@@ -57,7 +60,10 @@ impl Value {
             (Value::Scalar(held), Value::Scalar(less)) => *held = held.saturating_sub(*less),
             (Value::Ranges(held), Value::Ranges(less)) => held.subtract(less),
             (Value::Set(held), Value::Set(less)) => held.subtract(less),
-            _ => debug_assert!(false, "values of different kinds were subtracted"),
+            _ => debug_assert!(
+                false,
+                "cannot subtract resource values of different types (scalar, ranges, set)"
+            ),
         }
     }
 }

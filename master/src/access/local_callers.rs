@@ -89,7 +89,7 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
         Err(reason) => {
             let path = request.uri().path();
             if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
-                tracing::warn!(target: "mezzo::audit", path, reason, "refused");
+                tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
             }
             match is_grpc(request.headers()) {
                 true => Status::permission_denied(reason).into_http(),

@@ -18,7 +18,7 @@ use super::{PATIENCE, check_service, connect, read_to_end};
 use crate::access::Keys;
 use crate::framework::{Probe, task};
 
-const PAUSED: &str = "cannot accept connections for now";
+const PAUSED: &str = "cannot accept connections for lack of";
 
 const UNENDING: &[u8] =
     b"POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n\r\n{";

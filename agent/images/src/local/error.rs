@@ -12,14 +12,15 @@ use crate::unpack::UnpackError;
 pub enum LocalError {
     /// The cases are not distinguished, so that a task cannot probe the host's files.
     #[error(
-        "{path} does not exist or is not below a directory in the agent's --image-local-dirs; move the image there or extend that flag"
+        "{path} does not exist or is not below a directory in the agent's --image-local-dirs; \
+         move the image into such a directory, or add its directory to that flag"
     )]
     NotAllowed { path: PathBuf },
 
     #[error("image {name} was not found; save it as {path} on the agent")]
     NotSaved { name: String, path: PathBuf },
 
-    #[error("{path} contains no image {wanted:?}; name one of [{available}]")]
+    #[error("{path} contains no image {wanted:?}; choose one of [{available}]")]
     NoSuchImage { path: PathBuf, wanted: String, available: String },
 
     #[error("{path} is not a valid image: {name} {problem}; export the image again")]

@@ -82,7 +82,9 @@ impl LocalFiles {
         }
         let file = match open(&self.source, name, OFlags::empty(), ResolveFlags::BENEATH) {
             Err(Errno::NOENT) => return Err(missing()),
-            Err(Errno::XDEV) => return Err(self.invalid(name, "is a link to the outside")),
+            Err(Errno::XDEV) => {
+                return Err(self.invalid(name, "is a link to a file outside the image directory"));
+            }
             opened => opened.map_err(LocalError::read(&self.path))?,
         };
         let metadata = file.metadata().map_err(LocalError::read(&self.path))?;

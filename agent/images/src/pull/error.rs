@@ -28,14 +28,14 @@ pub enum PullError {
     Manifest(#[from] ManifestError),
 
     /// The bottom layer has the number 1.
-    #[error("could not unpack layer {number}")]
+    #[error("could not unpack layer {number} of the image")]
     Layer {
         number: usize,
         #[source]
         source: Arc<UnpackError>,
     },
 
-    #[error("could not read the users and groups of the image")]
+    #[error("could not read /etc/passwd or /etc/group of the image")]
     Accounts(#[source] Arc<UnpackError>),
 
     #[error(
@@ -48,7 +48,7 @@ pub enum PullError {
     #[error(transparent)]
     Store(#[from] StoreError),
 
-    #[error("the pull ended unexpectedly; see the agent's log and try again")]
+    #[error("the image pull ended unexpectedly; see the agent's log and try again")]
     Interrupted,
 }
 

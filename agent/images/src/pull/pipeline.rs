@@ -110,7 +110,7 @@ impl<'a> Pipeline<'a> {
             return Ok(Input::Stored { layer });
         }
         repository.download(descriptor, blob, &mut meter).await?;
-        tracing::debug!(digest = %descriptor.digest, "downloaded a blob");
+        tracing::debug!(digest = %descriptor.digest, "downloaded an image layer");
         Ok(input)
     }
 

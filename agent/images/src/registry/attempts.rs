@@ -25,7 +25,10 @@ pub(super) struct Attempts<'a> {
 impl<'a> Attempts<'a> {
     pub(super) fn new(repository: &'a Repository, capability: Capability) -> Attempts<'a> {
         let host = repository.host.clone();
-        let fault = RegistryFault::Protocol("hosts.toml allows no host for this request");
+        let fault = RegistryFault::Protocol(
+            "no host in the agent's hosts.toml has the capability (pull or resolve) for this \
+             request",
+        );
         let mut attempts = Attempts {
             repository,
             capability,
@@ -62,7 +65,7 @@ impl<'a> Attempts<'a> {
             endpoint.set_unreachable();
         }
         self.last_error = RegistryError { host: endpoint.host().to_owned(), fault };
-        tracing::info!(error = %self.last_error, "a request for an image failed");
+        tracing::info!(error = %self.last_error, "a request to an image registry failed");
     }
 
     /// Notes that an attempt received new data, so that a long download may be interrupted any number of times.

@@ -61,7 +61,7 @@ impl Endpoint {
         let client = client.or_else(|_| builder().tls_certs_only(certificates()).build());
         let client = client.map_err(|_| HostsError {
             host: settings.host.clone(),
-            problem: "TLS cannot use its certificates".to_owned(),
+            problem: "could not set up TLS with the configured certificates".to_owned(),
         })?;
         Ok(Endpoint {
             settings,
@@ -136,7 +136,7 @@ impl Endpoint {
         let mut body = Vec::new();
         while let Some(chunk) = self.chunk(&mut response).await? {
             if (body.len() + chunk.len()) as u64 > limit {
-                return Err(RegistryFault::Protocol("a response is too large"));
+                return Err(RegistryFault::Protocol("its response is too large"));
             }
             body.extend_from_slice(&chunk);
         }

@@ -37,7 +37,7 @@ pub enum RegistryFault {
     #[error("does not use TLS; allow plain HTTP for it in the agent's hosts.toml")]
     PlainHttp,
 
-    #[error("has no {path}; check the name and the tag of the image")]
+    #[error("has no {path} (HTTP 404); check the name and the tag of the image")]
     NotFound { path: String },
 
     #[error(
@@ -45,11 +45,15 @@ pub enum RegistryFault {
     )]
     LoginRequired,
 
-    #[error("denied access with the given credentials; check them and the name of the image")]
+    #[error(
+        "denied access with the given credentials; check the credentials and the name of the image"
+    )]
     Denied,
 
     #[error(
-        "uses the token service {service} in another domain, to which credentials are not sent; list it under token_services in the agent's hosts.toml"
+        "uses the token service {service} in another domain, so the agent did not send it the \
+         credentials; if you trust that service, list it under token_services in the agent's \
+         hosts.toml"
     )]
     ForeignTokenService { service: String },
 
@@ -65,7 +69,7 @@ pub enum RegistryFault {
     #[error("could not resume the download of {path}; try again")]
     NotResumed { path: String },
 
-    #[error("broke the protocol: {0}; check that the address is a registry")]
+    #[error("could not be used: {0}; check that the address belongs to an image registry")]
     Protocol(&'static str),
 }
 

@@ -73,7 +73,7 @@ impl ImageStore {
             let layers = &self.paths.layers;
             let synced = File::open(layers).and_then(|directory| Ok(syncfs(directory)?));
             synced.map_err(StoreError::io("sync", layers))?;
-            tracing::debug!(image = %content.key, "synced the layers");
+            tracing::debug!(image = %content.key, "synced the layers of an image to disk");
         }
         let mut index = self.index();
         let mut batch = Batch::new();

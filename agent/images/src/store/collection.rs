@@ -72,7 +72,10 @@ impl ImageStore {
         blobs.iter().for_each(|origin| removal.blob(*origin));
         layers.iter().for_each(|chain_id| removal.layer(*chain_id));
         if let Err(error) = removal.finish() {
-            tracing::warn!(error = &error as &dyn Error, "could not remove the data of a pull");
+            tracing::warn!(
+                error = &error as &dyn Error,
+                "could not remove the downloads and unused layers that an image pull left behind"
+            );
         }
     }
 

@@ -11,17 +11,18 @@ use crate::reference::ReferenceError;
 /// A failure of the store's directory or records.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    #[error("could not open the records of the image store")]
+    #[error("could not open the database of the image store")]
     Open(#[source] Arc<OpenError>),
 
-    #[error("could not read the records of the image store")]
+    #[error("could not read the database of the image store")]
     Read(#[from] ReadError),
 
-    #[error("could not write the records of the image store")]
+    #[error("could not write to the database of the image store")]
     Write(#[from] WriteError),
 
     #[error(
-        "could not record an image lease in {directory} within {seconds} seconds; check whether the disk is full or failing"
+        "could not record in {directory} that an image is in use: the write timed out after \
+         {seconds} seconds; check whether the disk is full or failing"
     )]
     Stalled { directory: PathBuf, seconds: u64 },
 
@@ -33,7 +34,7 @@ pub enum StoreError {
         source: Arc<io::Error>,
     },
 
-    #[error("the images that are excluded from garbage collection are invalid")]
+    #[error("--excluded-images contains an invalid image name")]
     Excluded(#[from] ReferenceError),
 }
 
@@ -71,7 +72,10 @@ pub enum CacheError<E> {
     #[error(transparent)]
     Fill(E),
 
-    #[error("the wait for a cached file was cancelled")]
+    #[error(
+        "the fetch was cancelled while it waited for another download of the same file into the \
+         cache"
+    )]
     Cancelled,
 
     #[error(transparent)]

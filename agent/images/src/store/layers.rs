@@ -54,9 +54,9 @@ impl ImageStore {
         let path = self.paths.layer(number);
         let partial = Partial::of(&path);
         fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;
-        tracing::debug!(number, "unpacking a layer");
+        tracing::debug!(number, "unpacking an image layer");
         let size_bytes = unpack(&partial.path)?;
-        tracing::debug!(number, size_bytes, "unpacked a layer");
+        tracing::debug!(number, size_bytes, "unpacked an image layer");
         partial.publish(&path)?;
         let mut index = self.index();
         let entry = index.layers.entry(chain_id).or_insert_with(|| LayerEntry {

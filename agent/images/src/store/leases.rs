@@ -46,7 +46,11 @@ impl ImageStore {
         index.touch(&images, &mut batch);
         if let Err(error) = self.records.write_derived(batch) {
             let error: &dyn Error = &error;
-            tracing::warn!(holder, error, "could not record the end of an image lease");
+            tracing::warn!(
+                holder,
+                error,
+                "could not record that a container no longer uses its images"
+            );
         }
     }
 

@@ -58,7 +58,9 @@ pub(super) struct FileRecord {
 }
 
 pub(super) fn encode(record: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(record).expect("records contain only strings, numbers and lists")
+    serde_json::to_vec(record).expect(
+        "serializing cannot fail: image store records contain only strings, numbers and lists",
+    )
 }
 
 /// Passes each record of a family to `restore`. Adds a deletion to `stale` for each record that cannot be decoded or
@@ -73,7 +75,11 @@ pub(super) fn load<T: DeserializeOwned>(
         let (key, value) = record?;
         let name = String::from_utf8_lossy(&key);
         if serde_json::from_slice(&value).ok().and_then(|value| restore(&name, value)).is_none() {
-            tracing::info!(family, key = %name, "dropping an image record whose data is missing");
+            tracing::info!(
+                family, key = %name,
+                "deleting a record of the image store, because it is unreadable or its files are \
+                 missing"
+            );
             stale.add_delete(family, key);
         }
     }

@@ -161,6 +161,6 @@ fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
     }
     let retired = Vec::from_iter(layers.iter().map(|layer| Partial::retire(layer)));
     sync_directory(&paths.layers)?;
-    tracing::debug!(layers = layers.len(), "deleting unused layers");
+    tracing::debug!(layers = layers.len(), "deleting unused image layers");
     retired.into_iter().try_for_each(|partial| partial.map(drop))
 }

@@ -9,16 +9,16 @@ const SHOWN_PATH_MAX: usize = 256;
 /// A layer that cannot be unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
-    #[error("could not read the archive")]
+    #[error("could not read the tar archive")]
     Read(#[source] io::Error),
 
     #[error("the archive is damaged: {0}; rebuild the image")]
     Damaged(&'static str),
 
-    #[error("the content does not match its digest {expected}; rebuild the image")]
+    #[error("the layer's content does not match its digest {expected}; rebuild the image")]
     DigestMismatch { expected: String },
 
-    #[error("entry {path:?} {rule}; rebuild the image without it")]
+    #[error("file {path:?} {rule}; rebuild the image without that file")]
     Refused { path: String, rule: &'static str },
 
     #[error("the layer has more than {limit_bytes} bytes; split it into smaller layers")]
@@ -27,7 +27,7 @@ pub enum UnpackError {
     #[error("the layer has more than {limit} entries; split it into smaller layers")]
     TooManyEntries { limit: u64 },
 
-    #[error("could not unpack entry {path:?}")]
+    #[error("could not unpack file {path:?}")]
     Entry {
         path: String,
         #[source]

@@ -88,12 +88,14 @@ impl<'a> LayerWriter<'a> {
         self.count_entry()?;
         let path = clean(&entry.path);
         if is_too_long(&path) {
-            return Err(Fault::Refused("has more than 128 components or 3072 bytes"));
+            return Err(Fault::Refused("has a path of more than 128 components or 3072 bytes"));
         }
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return match entry.kind {
                 Kind::Directory => self.describe_root(&entry.attributes),
-                _ => Err(Fault::Refused("replaces the root directory")),
+                _ => {
+                    Err(Fault::Refused("is not a directory, but would replace the root directory"))
+                }
             };
         };
         if let Some(marker) = Marker::parse(name) {

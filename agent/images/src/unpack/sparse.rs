@@ -14,7 +14,8 @@ const EXTENTS_MAX: usize = 1 << 18;
 /// Longest line of a map in format 1.0: a 64-bit number and a newline.
 const LINE_BYTES_MAX: u64 = 21;
 
-const BAD_MAP: UnpackError = UnpackError::Damaged("a sparse file has an invalid or too large map");
+const BAD_MAP: UnpackError =
+    UnpackError::Damaged("the extent map of a sparse file is invalid or too large");
 
 /// A range of a file that contains data.
 #[derive(Debug, Clone, Copy)]

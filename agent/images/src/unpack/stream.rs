@@ -106,7 +106,7 @@ fn check_digest(actual: Digest, expected: Digest) -> Result<(), UnpackError> {
 
 fn check_cancelled(cancellation: &CancellationToken) -> io::Result<()> {
     if cancellation.is_cancelled() {
-        Err(io::Error::other("the pull was cancelled"))
+        Err(io::Error::other("the image pull was cancelled"))
     } else {
         Ok(())
     }

@@ -28,7 +28,8 @@ const EXTENSIONS_MAX: usize = 8;
 const CHECKSUM_FIELD: Range<usize> = 148..156;
 
 const TRUNCATED: UnpackError = UnpackError::Damaged("it ends in the middle of an entry");
-pub(super) const BAD_NUMBER: UnpackError = UnpackError::Damaged("a header has an invalid number");
+pub(super) const BAD_NUMBER: UnpackError =
+    UnpackError::Damaged("a tar header has an invalid numeric field");
 
 /// An archive, entry by entry. Reading from it returns the content of the current entry.
 pub(crate) struct TarReader<R> {
@@ -83,7 +84,7 @@ impl<R: BufRead> TarReader<R> {
                 _ => return self.entry(&header, overrides).map(Some),
             }
         }
-        Err(UnpackError::Damaged("an entry has too many extension headers"))
+        Err(UnpackError::Damaged("an entry has too many PAX or GNU extension headers"))
     }
 
     fn entry(&mut self, header: &Header, mut overrides: Overrides) -> Result<Entry, UnpackError> {
@@ -114,14 +115,16 @@ impl<R: BufRead> TarReader<R> {
             EntryType::Fifo => Kind::Special { file_type: FileType::Fifo, device: 0 },
             EntryType::Char => device(FileType::CharacterDevice)?,
             EntryType::Block => device(FileType::BlockDevice)?,
-            _ => return Err(UnpackError::refused(&path, "has an unsupported type")),
+            _ => return Err(UnpackError::refused(&path, "has an unsupported tar entry type")),
         };
         let fields = header.as_old();
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
             let id = id.map_or_else(|| number(field, value), Ok)?;
             // The kernel reads the largest value as "leave the owner unchanged".
             let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
-            id.ok_or_else(|| UnpackError::refused(&path, "has an owner above 4294967294"))
+            id.ok_or_else(|| {
+                UnpackError::refused(&path, "has a uid or gid above the maximum of 4294967294")
+            })
         };
         let seconds = header.mtime().unwrap_or(0).cast_signed();
         let attributes = Attributes {
@@ -167,7 +170,7 @@ impl<R: BufRead> TarReader<R> {
         let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
         let checksum = sum(block) - sum(&block[CHECKSUM_FIELD]) + sum(&[b' '; 8]);
         if header.cksum().ok() != Some(checksum) {
-            return Err(UnpackError::Damaged("a header does not match its checksum"));
+            return Err(UnpackError::Damaged("a tar header does not match its checksum"));
         }
         Ok(Some(header))
     }
@@ -175,7 +178,7 @@ impl<R: BufRead> TarReader<R> {
     fn extension(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
         let size = stored_size(header)?;
         if size > EXTENSION_BYTES_MAX {
-            return Err(UnpackError::Damaged("an extension header is larger than 1 MiB"));
+            return Err(UnpackError::Damaged("a PAX or GNU extension header is larger than 1 MiB"));
         }
         self.set_content(size);
         let mut bytes = vec![0; size as usize];

@@ -54,7 +54,10 @@ async fn reads_the_configuration_of_a_layout() {
     for reference in [layout.clone(), format!("{layout}:ignored@{}", source.digest())] {
         assert_eq!(agent.send(forced(&reference)).await.unwrap().digest(), source.digest());
     }
-    assert_fails(agent.pull(&format!("{layout}:v2")).await, "no image \"v2\"; name one of [test]");
+    assert_fails(
+        agent.pull(&format!("{layout}:v2")).await,
+        "no image \"v2\"; choose one of [test]",
+    );
 }
 
 #[tokio::test]
@@ -102,7 +105,7 @@ async fn reads_nothing_outside_the_allowed_directories() {
     let layout = sample().write_layout(&agent.path("layout"));
     fs::remove_dir_all(agent.path("layout/blobs")).unwrap();
     symlink(other.path("private/blobs"), agent.path("layout/blobs")).unwrap();
-    assert_fails(agent.pull(&layout).await, "is a link to the outside");
+    assert_fails(agent.pull(&layout).await, "is a link to a file outside");
 
     fs::remove_file(agent.path("layout/index.json")).unwrap();
     run(Command::new("mkfifo").arg(agent.path("layout/index.json")));
@@ -127,7 +130,7 @@ async fn refuses_unusable_images_with_a_reason() {
         (changed("/layers/1/size", json!(1)), "has the wrong size"),
         (changed("/schemaVersion", json!(1)), "schema 1"),
         (changed("/layers", json!([])), "different numbers of layers"),
-        (damaged, "layer 2: the content does not match its digest"),
+        (damaged, "layer 2 of the image: the layer's content does not match its digest"),
         (configured("config", json!({"Env": ["A=\0"]})), "NUL byte"),
         (TestImage::index(&[&s390x, &v4]), "linux/amd64, only for [linux/s390x, linux/amd64/v4]"),
         (s390x, "only for [linux/s390x]"),

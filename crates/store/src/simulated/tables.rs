@@ -73,5 +73,5 @@ impl Tables {
 }
 
 fn unknown(family: &str) -> ! {
-    panic!("family {family:?} is not in the layout that the store was opened with")
+    panic!("column family {family:?} is not in the layout that the store was opened with")
 }

@@ -40,7 +40,7 @@ impl CapabilityRequest {
         let effective = effective.map(set_of).transpose()?;
         let bounding = linux.bounding_capabilities.as_ref().map(set_of).transpose()?;
         if effective.zip(bounding).is_some_and(|(effective, bounding)| effective & !bounding != 0) {
-            let rule = "each of them must also be in bounding_capabilities";
+            let rule = "every effective capability must also be in bounding_capabilities";
             return Err(ContainerError::new("container.linux_info.effective_capabilities", rule));
         }
         Ok(CapabilityRequest { bounding, effective, added: 0, dropped: 0 })
@@ -61,7 +61,10 @@ fn set_of(info: &v1::CapabilityInfo) -> Result<u64, ContainerError> {
         let known = Capability::try_from(value).ok().and_then(|_| bit(value));
         known.map(|bit| set | bit).ok_or_else(|| {
             let setting = format!("capability {value} in container.linux_info");
-            ContainerError::new(setting, "it is unknown; use a value such as NET_ADMIN")
+            ContainerError::new(
+                setting,
+                "this capability is unknown; use a value such as NET_ADMIN",
+            )
         })
     })
 }

@@ -58,7 +58,7 @@ impl ContainerRequest {
         let boolean = || parse_boolean(value).ok_or_else(|| invalid("use true or false"));
         let overrides = &mut self.overrides;
         match (key, value) {
-            _ if value.contains('\0') => return refuse("it must not contain a zero byte"),
+            _ if value.contains('\0') => return refuse("it must not contain a NUL byte"),
             _ if WITHOUT_EFFECT.contains(&key) => {}
             ("env", _) => {
                 let variable = value.split_once('=').filter(|(name, _)| !name.is_empty());
@@ -85,7 +85,7 @@ impl ContainerRequest {
             ("ipc", "host" | "private" | "shareable" | "") => {
                 self.host_ipc_namespace = value == "host"
             }
-            ("pid" | "ipc", _) => return refuse("use host or private"),
+            ("pid" | "ipc", _) => return refuse("the value must be 'host' or 'private'"),
             ("shm-size", _) => {
                 self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE))?)
             }
@@ -105,8 +105,13 @@ impl ContainerRequest {
             ("device", _) => self.add_volume(parse_device(value, invalid)?)?,
             ("volume-driver", _) if !is_local_driver(value) => return refuse(ONLY_LOCAL),
             ("volume-driver", _) | ("cgroupns", "host") | ("runtime", "runc" | "nvidia") => {}
-            ("cgroupns", _) => return refuse("only host is supported"),
-            ("runtime", _) => return refuse("Mezzo runs containers itself; remove the parameter"),
+            ("cgroupns", _) => return refuse("only the value 'host' is supported"),
+            ("runtime", _) => {
+                return refuse(
+                    "other runtimes are not supported, because Mezzo runs containers itself; \
+                     remove the parameter",
+                );
+            }
             // The value may be a secret.
             _ => {
                 let rule = "it is not supported; docs/images.md lists the supported parameters";

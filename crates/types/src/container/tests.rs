@@ -82,7 +82,7 @@ fn errors_name_the_docker_parameter() {
         ("link", "db:hunter2", "parameter \"link\": it is not supported"),
         ("net", "bridge", "\"net=bridge\": this version of Mezzo has no container networks"),
         ("tty", "maybe", "use true or false"),
-        ("pid", "container:x", "use host or private"),
+        ("pid", "container:x", "must be 'host' or 'private'"),
         ("shm-size", "99999999999g", "positive size"),
         ("shm-size", "0", "positive size"),
         ("ulimit", "nofile=2:1", "must not exceed"),
@@ -92,7 +92,7 @@ fn errors_name_the_docker_parameter() {
         ("volume", "../x:/x", "the volume name \"../x\""),
         ("volume", "/a/../etc:/x", "'..' component"),
         ("volume", "/a:/proc/sys", "cannot be mounted in /proc"),
-        ("volume", "/a://.", "below the root"),
+        ("volume", "/a://.", "the root directory"),
         ("device", "/dev/../etc/shadow", "'..' component"),
         ("tmpfs", "/x:noexec", "TARGET:size=SIZE"),
     ] {

@@ -97,7 +97,9 @@ impl VolumeSource {
         source: &v1::volume::Source,
         invalid: impl Fn(&str) -> ContainerError,
     ) -> Result<Self, ContainerError> {
-        let missing = |field| invalid(&format!("its source.type needs source.{field}"));
+        let missing = |field| {
+            invalid(&format!("source.{field} is missing, but this source.type requires it"))
+        };
         match source.r#type() {
             Type::Secret => {
                 source.secret.clone().map(Self::Secret).ok_or_else(|| missing("secret"))
@@ -107,7 +109,7 @@ impl VolumeSource {
                 let propagation = host.mount_propagation.as_ref().map(|of| of.mode());
                 if propagation == Some(v1::mount_propagation::Mode::Bidirectional) {
                     return Err(invalid(
-                        "mounts cannot propagate to the host; use HOST_TO_CONTAINER",
+                        "mount propagation BIDIRECTIONAL is not supported; use HOST_TO_CONTAINER",
                     ));
                 }
                 match Self::path(&host.path)? {
@@ -118,7 +120,10 @@ impl VolumeSource {
             Type::SandboxPath => {
                 let own = source.sandbox_path.as_ref().ok_or_else(|| missing("sandbox_path"))?;
                 if own.r#type() == sandbox_path::Type::Parent {
-                    return Err(invalid("the container has no parent; use the type SELF"));
+                    return Err(invalid(
+                        "source.sandbox_path.type is PARENT, but the container has no parent \
+                         container; use SELF",
+                    ));
                 }
                 match Self::path(&own.path)? {
                     Self::HostPath(_) => Err(invalid("source.sandbox_path.path must be relative")),
@@ -131,7 +136,10 @@ impl VolumeSource {
                 let has_options =
                     docker.driver_options.as_ref().is_some_and(|all| !all.parameter.is_empty());
                 if has_options || !is_local_driver(docker.driver()) {
-                    return Err(invalid("only the driver 'local' is supported, without options"));
+                    return Err(invalid(
+                        "only the Docker volume driver 'local' is supported, without driver \
+                         options",
+                    ));
                 }
                 Self::named(&docker.name)
             }
@@ -169,8 +177,8 @@ impl ContainerRequest {
         match absolute.filter(|_| self.image.is_none()) {
             None => Ok(()),
             Some(volume) => {
-                let rule =
-                    "an absolute container path needs an image; name a path within the sandbox";
+                let rule = "an absolute container path needs an image; set an image for the container, \
+                     or use a path relative to the sandbox";
                 Err(ContainerError::with_value("the volume at", &volume.target, rule))
             }
         }
@@ -185,7 +193,9 @@ pub(super) fn normalized(what: &str, path: &str) -> Result<String, ContainerErro
     }
     let parts = Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | ".")));
     if parts.is_empty() {
-        return Err(invalid("must name a file or directory below the root or the sandbox"));
+        return Err(invalid(
+            "must not be empty, the root directory or the sandbox directory itself",
+        ));
     }
     let relative = parts.join("/");
     validate_container_path(&relative).map_err(invalid)?;

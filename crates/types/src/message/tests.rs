@@ -98,17 +98,21 @@ fn each_rule_has_its_error_message() {
     let dynamic = r#""reservations":[{"type":"DYNAMIC","role":"web"}]"#;
     let cases = [
         (scalar("", "1", ""), "it has no name"),
-        (r#"{"name":"x","type":"TEXT"}"#.into(), "its type is TEXT; resources are SCALAR, RANGES or SET"),
+        (
+            r#"{"name":"x","type":"TEXT"}"#.into(),
+            "its type is TEXT; a resource's type must be SCALAR, RANGES or SET",
+        ),
         (r#"{"name":"x","type":"SCALAR"}"#.into(), "its type is SCALAR but it has no `scalar`"),
         (
             r#"{"name":"x","type":"SET","scalar":{"value":1},"set":{"item":["a"]}}"#.into(),
-            "its type is SET but it also has `scalar`; a resource has one value",
+            "its type is SET but it also has `scalar`; set only the value field that matches the \
+             type",
         ),
         (scalar("cpus", "-0.5", ""), "its amount is -0.5; amounts must not be negative"),
         (scalar("cpus", "-0.0001", ""), "its amount is -0.0001; amounts must not be negative"),
         (scalar("cpus", "0.0004", ""), "its amount 0.0004 rounds to 0; the smallest amount is 0.001"),
         (scalar("cpus", "\"Infinity\"", ""), "its amount inf is not a finite number"),
-        (scalar("mem", "1e13", ""), "its amount 10000000000000 is beyond 10^12, the largest amount"),
+        (scalar("mem", "1e13", ""), "its amount 10000000000000 exceeds the maximum of 10^12"),
         (scalar("gpus", "1.5", ""), "its amount is 1.5; GPUs must be whole numbers"),
         (
             r#"{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":2,"end":1}]}}"#.into(),
@@ -118,35 +122,42 @@ fn each_rule_has_its_error_message() {
             r#"{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":4,"end":9},{"begin":1,"end":4}]}}"#.into(),
             "the ranges 1-4 and 4-9 overlap",
         ),
-        (r#"{"name":"s","type":"SET","set":{"item":["a","a"]}}"#.into(), "the item `a` appears twice"),
+        (
+            r#"{"name":"s","type":"SET","set":{"item":["a","a"]}}"#.into(),
+            "the item `a` appears twice in the set",
+        ),
         (scalar("cpus", "1", r#","role":"/a""#), "role `/a` begins with a slash"),
         (
             scalar("cpus", "1", r#","role":"*","reservation":{}"#),
-            "role `*` cannot be reserved; set `role` to the role the reservation is for",
+            "resources cannot be reserved for role `*`, which means unreserved; set `role` to a \
+             named role",
         ),
         (
             scalar("cpus", "1", r#","role":"a","reservation":{"role":"a"}"#),
-            "`reservation.role` is valid only in the list `reservations`; use that list",
+            "`role` must not be set in the deprecated field `reservation`; describe the \
+             reservation as an entry of the list `reservations` instead",
         ),
         (
             scalar("cpus", "1", r#","role":"a","reservations":[{"type":"STATIC","role":"b"}]"#),
-            "it has `role` or `reservation` beside `reservations`, and they disagree; use `reservations` alone",
+            "its deprecated field `role` or `reservation` contradicts its field `reservations`; \
+             set only `reservations`",
         ),
         (
             scalar("cpus", "1", r#","reservations":[{"role":"b"}]"#),
-            "level 1 of `reservations` has no `type`",
+            "entry 1 of `reservations` has no `type`",
         ),
         (
             scalar("cpus", "1", r#","reservations":[{"type":"STATIC","role":"a"},{"type":"STATIC","role":"a/b"}]"#),
-            "level 2 of `reservations` is STATIC; only the first can be",
+            "entry 2 of `reservations` is STATIC; only the first entry may be STATIC",
         ),
         (
             scalar("cpus", "1", r#","reservations":[{"type":"STATIC","role":"a"},{"type":"DYNAMIC","role":"ab"}]"#),
-            "role `ab` of level 2 of `reservations` is not below role `a` of the level before",
+            "role `ab` in entry 2 of `reservations` must be a subrole of `a`, the role in the \
+             previous entry",
         ),
         (
             scalar("mem", "1", r#","disk":{}"#),
-            "it has `disk`, which only resources named `disk` can have",
+            "it sets the field `disk`, which is allowed only for the resource named `disk`",
         ),
         (
             scalar("disk", "1", r#","disk":{"source":{"type":"UNKNOWN"}}"#),
@@ -154,7 +165,7 @@ fn each_rule_has_its_error_message() {
         ),
         (
             scalar("disk", "1", r#","disk":{"source":{"type":"RAW","mount":{"root":"/x"}}}"#),
-            "its `disk.source.mount` does not match the type of the source",
+            "its `disk.source.mount` does not match its `disk.source.type`",
         ),
         (
             scalar("disk", "1", r#","disk":{"persistence":{"id":"v"}}"#),

@@ -40,7 +40,8 @@ pub enum OperationFault {
     )]
     MixedReservations { field: &'static str, first: String, other: String },
     #[error(
-        "'reserve.source' and 'reserve.resources' differ beyond reservations: {source_text} is not {target}"
+        "'reserve.source' and 'reserve.resources' may differ only in their reservations, but \
+         {source_text} does not match {target}"
     )]
     DifferentAmounts { source_text: String, target: String },
     #[error(

@@ -187,10 +187,10 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
 /// completes "the path …".
 pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
     if path.is_empty() {
-        return Err("is empty: name a path within the sandbox");
+        return Err("is empty: use a path relative to the sandbox");
     }
     if path.starts_with('/') {
-        return Err("is absolute: name a path within the sandbox");
+        return Err("is absolute: use a path relative to the sandbox");
     }
     if path.chars().any(char::is_control) {
         return Err("has control characters");

@@ -227,8 +227,8 @@ fn each_rule_has_its_error_message() {
         (
             create(&volume("/d", "")),
             format!(
-                "'create.volumes' has {shown} whose 'disk.volume.container_path' is '/d', which is \
-                 absolute: name a path within the sandbox"
+                "'create.volumes' has {shown} whose 'disk.volume.container_path' is '/d', which \
+                 is absolute: use a path relative to the sandbox"
             ),
         ),
         (

@@ -49,7 +49,8 @@ fn rejects_subscription_to_unauthorized_role() {
     let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
     assert_eq!(
         refused,
-        "Not authorized: 'ann' may not register_frameworks with roles 'db', as no rule of --acls allows it"
+        "Not authorized: 'ann' may not register_frameworks with roles 'db', because no rule in \
+         --acls allows it"
     );
     framework(&mut cluster, "ann");
 }

@@ -233,7 +233,7 @@ fn refuses_agents_with_long_or_many_attributes() {
     };
     let host = || "host".to_owned();
     assert!(register(host(), vec![text(120_000)]).contains("attribute 1 has 120000 bytes"));
-    assert!(register(host(), vec![text(1); 257]).contains("there are 257 attributes"));
+    assert!(register(host(), vec![text(1); 257]).contains("has 257 attributes"));
     assert!(register("h".repeat(120_000), vec![]).contains("hostname has 120000 bytes"));
     assert_eq!(register("h".repeat(255), vec![text(1024); 100]), "");
 }

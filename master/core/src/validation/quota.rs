@@ -113,7 +113,7 @@ mod tests {
         check("..", &[], &[], "is invalid");
         check("eng", &[], &[("cpus", -1.0)], "non-negative");
         check("eng", &[("cpus", f64::NAN)], &[], "non-negative");
-        check("eng", &[], &[("mem", 1e13)], "largest amount");
+        check("eng", &[], &[("mem", 1e13)], "maximum of 10^12");
         check("eng", &[("cpus", 2.0)], &[("cpus", 1.0)], "may not exceed its limit");
     }
 
