@@ -1,4 +1,4 @@
-//! The operator's settings.
+//! Settings for pulling and storing images, chosen by the operator.
 
 use std::env::consts::ARCH;
 use std::path::PathBuf;
@@ -12,7 +12,8 @@ pub struct ImagesConfig {
     /// Source of images whose name has no host: a host, a URL, or an absolute directory with saved archives named
     /// `NAME:TAG.tar` or `NAME.tar`.
     pub default_registry: String,
-    /// Docker configuration file with `auths`, `credHelpers` and `credsStore`. It is read for every login.
+    /// Docker configuration file with `auths`, `credHelpers` and `credsStore`. The file is read again for every
+    /// login to a registry.
     pub docker_config: Option<PathBuf>,
     /// Directory with one `HOST/hosts.toml` per registry, or `_default/hosts.toml`, as in containerd.
     pub hosts_dir: Option<PathBuf>,

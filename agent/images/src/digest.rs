@@ -98,12 +98,12 @@ impl Hasher {
         self.length += bytes.len() as u64;
     }
 
-    /// Returns the number of bytes so far.
+    /// Returns the number of bytes hashed so far.
     pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
-    /// Returns the digest of the bytes so far.
+    /// Returns the digest of the bytes hashed so far.
     pub(crate) fn digest(&self) -> Digest {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(self.context.clone().finish().as_ref());

@@ -24,7 +24,7 @@ pub(crate) struct ImageKey {
     pub(crate) digest: Digest,
 }
 
-/// The part of an image that all its references share.
+/// The data of a stored image. All tags and other references that resolve to the image share this data.
 pub(crate) struct Content {
     pub(crate) key: ImageKey,
     pub(crate) config: ImageConfig,
@@ -40,8 +40,8 @@ impl Image {
         &self.reference
     }
 
-    /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the index or else of the
-    /// manifest. A `docker-archive:` has neither, so its digest is that of the configuration.
+    /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the image index, or of the
+    /// manifest if there is no index. A `docker-archive:` has neither, so its digest is that of the configuration.
     pub fn digest(&self) -> &str {
         &self.content.digest
     }
@@ -51,8 +51,9 @@ impl Image {
         &self.content.config
     }
 
-    /// Returns the names of the layers in [`Images::layers_dir`](crate::Images::layers_dir), bottom first. The names
-    /// are distinct and never 0. There are between 0 and 499 layers.
+    /// Returns the layers, bottom first. Each number is the name of a directory in
+    /// [`Images::layers_dir`](crate::Images::layers_dir). The numbers are distinct and never 0. An image has
+    /// between 0 and 499 layers.
     pub fn layers(&self) -> &[u64] {
         &self.content.layer_numbers
     }

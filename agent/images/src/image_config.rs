@@ -11,7 +11,8 @@ const CONFIG_BYTES_MAX: usize = 256 << 10;
 /// The defaults that an image sets for its containers. An unset field is empty. No string contains a NUL byte.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageConfig {
-    /// The argument for [`Image::resolve_user`](crate::Image::resolve_user).
+    /// The user to run as: `user`, `uid`, `user:group` or `uid:gid`. Pass it to
+    /// [`Image::resolve_user`](crate::Image::resolve_user).
     pub user: String,
     /// Environment variables, normally as `NAME=VALUE`.
     pub env: Vec<String>,
@@ -40,7 +41,8 @@ struct Document {
     rootfs: RootFs,
 }
 
-/// Docker writes `null` for unset fields.
+/// The container defaults as they appear in the JSON. The fields are optional, because Docker writes `null` for
+/// unset fields.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Defaults {
@@ -111,9 +113,11 @@ impl ImageConfig {
     }
 }
 
-/// Computes the ChainIDs of the OCI image specification, except that the bottom layer's diff ID is hashed too.
-/// Otherwise a bottom layer could name the ChainID of a stack of layers as its diff ID, and prove it with a blob that
-/// contains only two digests.
+/// Computes the ChainID of each layer: a digest of the layer and all layers below it.
+///
+/// Unlike in the OCI image specification, the bottom layer's diff ID is hashed too. Otherwise an attacker could
+/// declare the ChainID of another tenant's stack of layers as the diff ID of a bottom layer. A blob that contains
+/// only two digests would match that diff ID, and give the attacker access to the stack.
 fn chain(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
     let mut chain_id = Digest::MIN;
     let link = |diff_id| {

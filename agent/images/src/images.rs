@@ -25,7 +25,7 @@ pub struct Images(Arc<Shared>);
 struct Shared {
     config: Arc<ImagesConfig>,
     store: OnceLock<Arc<ImageStore>>,
-    /// Held while the store opens.
+    /// Held while the store is being opened, so that only one thread opens it.
     opening: Mutex<()>,
     flights: Flights,
 }
@@ -46,8 +46,8 @@ impl Images {
         self.0.config.directory.join(LAYERS_DIR)
     }
 
-    /// Returns an image from the cache without any I/O, or pulls it. Equal requests share one pull, which stops when
-    /// the last of their futures is dropped. A later pull resumes the downloads.
+    /// Returns an image from the cache without any I/O, or pulls it. Concurrent requests for the same image share
+    /// one pull, which stops when the last of their futures is dropped. A later pull resumes the downloads.
     ///
     /// # Errors
     /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
@@ -71,8 +71,10 @@ impl Images {
         self.0.flights.join(pull, owner, progress).await
     }
 
-    /// Replaces the persistent lease of `holder` with a lease on `images`. The lease survives `kill -9`, but may be
-    /// lost in a power loss, which also ends the containers that need it.
+    /// Protects `images` from garbage collection with a persistent lease of `holder`, such as a container id.
+    /// Replaces any earlier lease of that holder.
+    ///
+    /// The lease survives `kill -9`. A power loss may lose the lease, but also ends the containers that need it.
     ///
     /// # Errors
     /// Fails if the lease cannot be written.
@@ -84,7 +86,8 @@ impl Images {
         self.store()?.hold(holder, images)
     }
 
-    /// Ends the persistent lease of `holder`, if any. If that cannot be written, the next [`Images::recover`] ends it.
+    /// Ends the persistent lease of `holder`, if any. If the change cannot be written to disk, the next
+    /// [`Images::recover`] ends the lease.
     pub fn release(&self, holder: &str) {
         if let Ok(Some(store)) = self.existing_store() {
             store.release(holder);
@@ -134,16 +137,18 @@ impl Images {
         self.existing_store()?.map_or(Ok(Pruned::default()), |store| store.prune(&excluded))
     }
 
-    /// Removes the least recently used images and cached files until [`ImagesConfig::disk_headroom`] is met, and the
-    /// data of pulls that were abandoned an hour ago. Logs failures. Does nothing if the store was never opened.
+    /// Runs garbage collection. Removes the least recently used images and cached files until
+    /// [`ImagesConfig::disk_headroom`] is met. Also removes the data of pulls that were abandoned more than an hour
+    /// ago. Logs failures. Does nothing if the store was never opened.
     pub fn collect(&self) {
         if let Some(store) = self.0.store.get() {
             store.collect(0);
         }
     }
 
-    /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers with the same key
-    /// wait meanwhile; if `fill` fails, the next caller uses its own. The key is stored only as a digest.
+    /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers with the same
+    /// key wait meanwhile; if `fill` fails, the next waiting caller runs its own `fill`. The key is stored only as
+    /// a digest.
     ///
     /// # Errors
     /// Fails if `fill` fails, if `is_cancelled` returns true while waiting, or if the file cannot be stored.

@@ -80,17 +80,17 @@ impl LocalImage {
         let Some(path) = [&tagged, &untagged].into_iter().find(|path| path.exists()) else {
             return Err(LocalError::NotSaved { name, path: tagged });
         };
-        // The operator placed these files and any links to them.
+        // Allow any path: the operator, not a task, placed these files and any links to them.
         let files = LocalFiles::open(path, &[PathBuf::from("/")], false)?;
         let is_docker = files.contains(Path::new(DOCKER_MANIFEST));
-        // A file name with a tag identifies the image, whatever the archive calls it.
+        // If the file is named `NAME:TAG.tar`, ignore the tag inside the archive. Select by tag only in `NAME.tar`.
         let tag = (*path == untagged).then_some(if is_docker { &name } else { tag });
         let selector = Selector { tag, digest: reference.digest };
         if is_docker { read_docker(files, selector) } else { read_oci(files, selector, config) }
     }
 }
 
-/// The part of a reference that chooses among the images of a source.
+/// The tag or digest that selects one image, because a layout or an archive may contain several images.
 #[derive(Clone, Copy)]
 struct Selector<'a> {
     tag: Option<&'a str>,
@@ -148,7 +148,7 @@ fn read_docker(files: LocalFiles, selector: Selector<'_>) -> Result<LocalImage, 
     let images: Vec<SavedImage> = parse_json(DOCKER_MANIFEST, &manifest)?;
     let wanted = selector.tag.and_then(canonical_name);
     let is_selected = |image: &&SavedImage| match selector {
-        // Docker names each configuration after its digest.
+        // In Docker's archives, the file name of an image's configuration is the digest of that configuration.
         Selector { digest: Some(digest), .. } => {
             images.len() == 1 || image.config.to_string_lossy().contains(&digest.hex())
         }
@@ -175,7 +175,8 @@ impl SavedImage {
     }
 }
 
-/// Returns the repository and tag of a name. Tools add different hosts to a short name when they save an image.
+/// Returns the repository and tag of a name, without the host. Tools add different hosts to a short name when they
+/// save an image, so the host cannot be compared.
 fn canonical_name(name: &str) -> Option<(String, Option<String>)> {
     let Reference { location, tag, .. } = name.parse().ok()?;
     let (Location::Registry { repository, .. } | Location::DefaultRegistry { repository }) =

@@ -10,10 +10,11 @@ use crate::digest::Digest;
 /// Size limit of a manifest or an image configuration. Registries apply the same limit to manifests.
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
 
-/// Maximum number of indexes above a manifest. Real images have one at most.
+/// Maximum nesting depth of image indexes (manifest lists). Real images have at most one index.
 pub(crate) const INDEX_DEPTH_MAX: usize = 3;
 
-/// Maximum number of layers. An overlay has at most 500 lower directories, and the caller adds its own.
+/// Maximum number of layers. overlayfs allows 500 lower directories, and the caller of this crate needs one of them
+/// for a layer of its own.
 pub(crate) const LAYERS_MAX: usize = 499;
 
 /// Maximum number of names, and of characters per name, that an error quotes from an untrusted document.
@@ -35,7 +36,8 @@ const CONFIG_TYPES: [&str; 2] =
 /// A manifest, an index or an image configuration that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// The parser's message is omitted, because it would quote the answer of any server that a registry redirects to.
+    /// The JSON parser's message is omitted, because it quotes the input. A registry can redirect the agent to an
+    /// internal server, whose response must not reach the requester.
     #[error("the image's {document} is invalid at line {line}, column {column}; rebuild the image")]
     Syntax { document: &'static str, line: usize, column: usize },
 
@@ -67,7 +69,8 @@ impl ManifestError {
         ManifestError::Invalid("its image indexes (manifest lists) are nested too deeply");
 }
 
-/// A pointer to a blob or a manifest. The field `urls` is ignored: it would send requests to foreign hosts.
+/// An OCI descriptor, which refers to a blob or a manifest. Its field `urls` is ignored, because an image could use
+/// it to make the agent send requests to other hosts.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Descriptor {
@@ -102,7 +105,8 @@ struct Document {
 }
 
 impl Manifest {
-    /// Parses a manifest or an index. The JSON fields decide which it is, so the same bytes are never read as both.
+    /// Parses a manifest or an index. The JSON fields, not the media type, decide which of the two it is, so the
+    /// same bytes always parse the same way.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         match parse_json("manifest", bytes)? {
             Document { schema_version: 1, .. } => Err(ManifestError::Schema1),
@@ -136,7 +140,7 @@ impl Descriptor {
 }
 
 impl Platform {
-    /// Returns Linux on `architecture`, which may end with a variant.
+    /// Returns the platform `linux/ARCHITECTURE`. `architecture` may end with a variant, as in `arm/v7`.
     pub(crate) fn linux(architecture: &str) -> Platform {
         let (architecture, variant) = architecture.split_once('/').unwrap_or((architecture, ""));
         Platform { os: "linux".into(), architecture: architecture.into(), variant: variant.into() }
@@ -149,7 +153,8 @@ impl Platform {
         let selected = exact.or_else(|| index.iter().find(|entry| entry.platform.is_none()));
         selected.cloned().ok_or_else(|| {
             let platforms = index.iter().filter_map(|entry| entry.platform.as_ref());
-            // Build attestations have the platform unknown/unknown.
+            // Leave build attestations out of the error. They are not images, and have the platform
+            // unknown/unknown.
             self.missing_in(platforms.filter(|platform| platform.os != "unknown"))
         })
     }
@@ -162,7 +167,8 @@ impl Platform {
         ManifestError::Platform { wanted: self.name(), available }
     }
 
-    /// Returns the fields without the baseline variant, which an index may omit.
+    /// Returns the OS, architecture and variant for comparisons. Drops the architecture's default variant, because
+    /// an index may omit it.
     fn normalized(&self) -> [&str; 3] {
         match [self.os.as_str(), &self.architecture, &self.variant] {
             [os, architecture @ "amd64", "v1"]
@@ -188,7 +194,8 @@ pub(crate) fn parse_json<T: DeserializeOwned>(
     })
 }
 
-/// Lists untrusted names for an error message: few, short, and without control characters.
+/// Formats untrusted names for an error message. Limits their number and length, and keeps control characters out
+/// of the message.
 pub(crate) fn quote(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let printable = |name: &str| -> String {
         name.chars().filter(char::is_ascii_graphic).take(QUOTED_CHARS_MAX).collect()

@@ -30,7 +30,7 @@ use source::{Plan, Source};
 /// Typical ratio of the unpacked to the compressed size of a layer.
 const EXPANSION: u64 = 3;
 
-/// The work that one or more equal requests wait for.
+/// One pull of an image. Concurrent requests for the same image wait for the same pull.
 pub(crate) struct Pull {
     pub(crate) config: Arc<ImagesConfig>,
     pub(crate) store: Arc<ImageStore>,
@@ -42,7 +42,7 @@ pub(crate) struct Pull {
 
 impl Pull {
     async fn run(self, reporter: Reporter) -> Result<Image, PullError> {
-        // Another pull may have finished while this pull waited for its turn.
+        // Check the cache again: another pull may have stored the image while this pull waited for a permit.
         if !self.always_pull
             && let Some(image) = self.store.cached_image(&self.reference, self.access)
         {
@@ -59,7 +59,7 @@ impl Pull {
             "read the manifest and the configuration of an image"
         );
         let mut result = self.install(&key, &plan, &reporter).await;
-        // After a network failure, the next pull continues where this pull stopped.
+        // After a network failure, keep the downloaded data, so that the next pull can resume from it.
         let keep_data = result.as_ref().is_err_and(PullError::is_transient);
         let store = self.store.clone();
         let (origins, chain_ids) = (plan.origins(), plan.chain_ids());
@@ -74,7 +74,7 @@ impl Pull {
             Ok(_) => {
                 tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image");
             }
-            // Report the space that is available without the data of this pull.
+            // Build the error only now, so that it reports the free space after this pull's data was removed.
             Err(error) if error.is_disk_full() => result = self.disk_full(&plan),
             Err(_) => {}
         }

@@ -25,8 +25,9 @@ const TAG_MAX: usize = 128;
 /// - `oci-archive:/FILE[:TAG][@DIGEST]`
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
 ///
-/// A digest wins over a tag. `Display` prints the normalized form, which parses to an equal reference. A name without
-/// a host stays without one, because each agent has its own default registry.
+/// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the normalized form,
+/// which parses to an equal reference. A name without a host stays without one, because each agent has its own
+/// default registry.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Reference {
     pub(crate) location: Location,
@@ -198,7 +199,8 @@ impl fmt::Display for Location {
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,
         };
-        // A repository or host named `oci` would otherwise be read as a local source.
+        // Print `docker://` if a repository or host has a name such as `oci`, which would otherwise parse as a
+        // local source.
         let first = name.split(':').next();
         let is_ambiguous = LocalFormat::ALL.iter().any(|f| f.prefix().strip_suffix(':') == first);
         write!(f, "{}{name}", if is_ambiguous { "docker://" } else { "" })

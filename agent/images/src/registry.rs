@@ -36,7 +36,8 @@ const MANIFEST_TYPES: HeaderValue = HeaderValue::from_static(
      application/vnd.docker.distribution.manifest.v2+json",
 );
 
-/// One repository of a registry, as one pull sees it. Connections and tokens are not shared with other pulls.
+/// A client for one repository of a registry, used by a single pull. Connections and tokens are not shared with
+/// other pulls.
 pub(crate) struct Repository {
     config: Arc<ImagesConfig>,
     host: String,

@@ -46,9 +46,10 @@ pub(crate) struct ImageStore {
     filled: Condvar,
     /// Held during garbage collection, so that two collections do not both free the same missing space.
     collecting: Mutex<()>,
-    /// Layers have their own numbers, which must stay short because mount options list them.
+    /// Generates the directory names of layers. Layers have their own counter to keep these names short, because
+    /// the options of an overlay mount list them all.
     layer_numbers: Counter,
-    /// Numbers of blobs and cached files.
+    /// Generates the numbers in the file names of blobs and cached files.
     file_numbers: Counter,
     disk_headroom: f64,
     excluded: Vec<Reference>,
@@ -60,8 +61,9 @@ impl ImageStore {
     }
 }
 
-/// Hands out names for new data. A number is not reused while the store is open: after a power loss, the record of a
-/// deleted layer could otherwise describe a new directory.
+/// Generates numbers that serve as file and directory names. A number is not reused while the store is open.
+/// Otherwise the record of a deleted layer could reappear after a power loss, and refer to the directory of a
+/// different layer.
 #[derive(Default)]
 struct Counter {
     highest: AtomicU64,

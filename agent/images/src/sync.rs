@@ -22,7 +22,8 @@ pub(crate) fn blocking<T: Send + 'static>(
         match task.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,
             Err(Ok(panic)) => resume_unwind(panic),
-            // The runtime is shutting down, and drops the caller next.
+            // The task was cancelled because the runtime is shutting down. Wait until the runtime drops the caller
+            // too.
             Err(Err(_)) => pending().await,
         }
     }
@@ -38,7 +39,7 @@ impl<K, V> Default for WeakMap<K, V> {
 }
 
 impl<K: Eq + Hash, V> WeakMap<K, V> {
-    /// Returns the value of `key` if it exists and `is_current`. Otherwise creates a new value.
+    /// Returns the value of `key` if it exists and `is_current` returns true for it. Otherwise creates a new value.
     pub(crate) fn share(
         &self,
         key: K,

@@ -95,9 +95,10 @@ impl Accounts {
             "" => entry.as_ref().map_or(0, |entry| entry.gid),
             group => self.gid(group)?,
         };
-        // The primary group is listed too, so that a setgid program cannot drop it (CVE-2022-2989).
+        // Add the primary group to the supplementary groups, so that a setgid program cannot drop it
+        // (CVE-2022-2989).
         let mut groups = vec![gid];
-        // As in Docker, an explicit group replaces the user's memberships.
+        // Add the user's groups from `/etc/group` only if no group was given explicitly, as Docker does.
         if let (Some(name), "") = (name, group) {
             let is_member = |group: &Group| group.members.split(',').any(|member| member == name);
             groups.extend(self.groups().filter(is_member).map(|group| group.gid));
@@ -146,7 +147,7 @@ fn numeric_id(text: &str) -> Result<Option<u32>, UserError> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(None);
     }
-    // The kernel reads the largest value as "leave the id unchanged".
+    // Refuse `u32::MAX`, which the kernel interprets as "leave the id unchanged".
     match text.parse() {
         Ok(id) if id != u32::MAX => Ok(Some(id)),
         _ => Err(UserError::InvalidId { id: text.to_owned() }),

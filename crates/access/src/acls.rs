@@ -9,7 +9,7 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub struct CurrentAcls(watch::Receiver<Arc<Acls>>);
 
-/// Allows everything.
+/// The default ACLs allow everything.
 impl Default for CurrentAcls {
     fn default() -> Self {
         Self::from(Arc::default())

@@ -42,11 +42,12 @@ impl fmt::Display for Principal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Realm {
     Open,
-    /// The handler authenticates callers itself.
+    /// The middleware requires no authentication, because the endpoint's handler authenticates callers itself.
     Elsewhere,
     /// Requires authentication. Holds the realm's name, which clients may show to their users.
     Closed(&'static str),
-    /// Requires this server's own principal, which its peers share.
+    /// Only for the other masters: the caller must authenticate with this server's own principal, which all masters
+    /// share.
     Peers,
 }
 
@@ -265,7 +266,7 @@ impl Refusal {
         match (self, is_grpc(asked)) {
             (Self::Unknown(_), true) => Status::unauthenticated(UNKNOWN).into_http(),
             (Self::NoPeer, true) => Status::permission_denied(NO_PEER).into_http(),
-            // gRPC clients retry on this code.
+            // Use `UNAVAILABLE`, because gRPC clients retry after that status code.
             (Self::QueueFull, true) => Status::unavailable(CROWDED).into_http(),
             (Self::Unknown(realm), false) => {
                 let name = match realm {

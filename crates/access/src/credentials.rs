@@ -168,7 +168,7 @@ impl Shared {
                 None => dummy_hash(&guess.secret),
             };
             for caller in guess.callers {
-                // The caller may have disconnected.
+                // Ignore a send error: the caller may have disconnected.
                 let _ = caller.send(is_right);
             }
         }
@@ -195,7 +195,7 @@ impl Known {
     }
 
     fn check(&self, secret: &str) -> bool {
-        // The secret may have been verified for another caller in the meantime.
+        // Skip the slow hash if another caller's check has verified the same secret while this one was queued.
         if self.was_confirmed(secret) {
             return true;
         }

@@ -26,11 +26,12 @@ pub async fn dial(server: &str) -> io::Result<TcpStream> {
     dial_for(server, Secrecy::Needless).await
 }
 
-/// Like [`dial`], but skips addresses whose listener is not trusted according to `secrecy`.
+/// Like [`dial`], but skips addresses whose server must not receive the client's secrets; see [`Secrecy`].
 pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
-        // The standard library seeds each `RandomState` differently.
+        // Choose a random first address. Each `RandomState` has a different seed, so its hash serves as a random
+        // number.
         let first = RandomState::new().hash_one(()) as usize % addresses.len();
         addresses.rotate_left(first);
     }

@@ -1,12 +1,12 @@
-//! Limits the log lines about refused requests. A refusal costs its caller almost nothing, and the log often shares a disk with
-//! the store.
+//! Limits the log lines about refused requests. Otherwise a caller could cheaply fill the log's disk, which often
+//! holds the store too.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const WINDOW: Duration = Duration::from_secs(60);
-/// Maximum text per principal and window: about a thousand ordinary lines.
+/// Maximum bytes of log text per principal in each time window: about a thousand ordinary lines.
 const BYTES_MAX: usize = 256 << 10;
 /// Approximate size of the timestamp, the target and the field names of a line.
 const LINE_BYTES: usize = 128;
@@ -17,8 +17,10 @@ const SHARED: &str = "-";
 
 static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());
 
-/// Returns whether a refusal with `bytes` of text may be logged. Logs when a principal reaches the limit, and the number of
-/// suppressed lines with the first refusal of a later window.
+/// Returns whether a refused request with `bytes` of text may be logged.
+///
+/// Logs a warning when a principal reaches its limit. The first refusal in a later time window also logs how many
+/// lines were suppressed.
 pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
     let mut limit = LIMIT.lock().unwrap_or_else(PoisonError::into_inner);
     let ended = limit.advance(Instant::now());

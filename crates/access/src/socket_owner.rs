@@ -71,7 +71,7 @@ impl SocketAddresses {
         let closed = async {
             match stream.peek(&mut [0]).await {
                 Ok(0) => io::ErrorKind::ConnectionReset.into(),
-                // The server sent data first.
+                // The server has sent data, so the connection is open. Leave the result to the owner lookup.
                 Ok(_) => std::future::pending().await,
                 Err(error) => error,
             }

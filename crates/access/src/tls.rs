@@ -99,7 +99,8 @@ impl Tls {
             return if own.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
         let files = Files { ca: ca.to_owned(), master_name: master_name.to_owned(), own };
-        // Read the times first, so that a concurrent change triggers a reload.
+        // Read the modification times before the contents, so that a concurrent change of the files triggers a
+        // reload.
         let (stamps, material) = (files.stamps(), Arc::new(files.material()?));
         Ok(Some(Self { files: Arc::new(files), current: Arc::new(Mutex::new((stamps, material))) }))
     }
@@ -204,7 +205,7 @@ impl Files {
         let unusable = |source| TlsError::Unusable { path: cert.clone(), source };
         let client =
             client.with_client_auth_cert(chain.clone(), private.clone_key()).map_err(unusable)?;
-        // A client without a certificate can authenticate in another way.
+        // Make client certificates optional, because a client can also authenticate with a credential or a token.
         let verifier =
             WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider))
                 .allow_unauthenticated()

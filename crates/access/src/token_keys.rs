@@ -58,7 +58,7 @@ impl TokenKeys {
         let claims = claims.next()?;
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
         let now = (get_current_timestamp() + rules.leeway) as f64;
-        // The library ignores `nbf` and `aud` if they have the wrong JSON type.
+        // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong JSON type.
         let has_begun = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
         let is_audience = |aud: &Value| match aud {
             Value::Array(several) => several.iter().all(Value::is_string),
@@ -70,7 +70,7 @@ impl TokenKeys {
     }
 }
 
-/// Returns `None` if the token has no header.
+/// Returns whether the token's header has a `crit` field, or `None` if the header cannot be decoded.
 fn has_critical_extensions(token: &str) -> Option<bool> {
     let header = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
     let header: Map<String, Value> = serde_json::from_slice(&header).ok()?;

@@ -48,8 +48,9 @@ impl<C> Default for VerificationQueue<C> {
 }
 
 impl<C> VerificationQueue<C> {
-    /// Queues a caller's secret. `principal` is `None` if unknown. If the principal's queue overflows, returns
-    /// the latest guess from the busiest network; its callers must be rejected.
+    /// Queues a caller's secret. `principal` is `None` if unknown. If the principal's queue overflows, evicts and
+    /// returns the newest secret from the network with the most queued secrets. The callers that sent that secret
+    /// must be rejected.
     pub(crate) fn push(
         &mut self,
         principal: Option<&str>,

@@ -1,4 +1,4 @@
-//! The implementation used with the `armed` feature.
+//! The implementation of fault points, compiled only with the `armed` feature.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -91,7 +91,7 @@ fn act(point: usize) {
     if time == 1
         && let (Some(seen), Some(point)) = (&plan.seen, POINTS.get(point))
     {
-        // If the write fails, the test reports the missing line.
+        // Ignore a write error: the test fails anyway, because the line is missing.
         let _ = append(seen, &format!("{}\n", point.name));
     }
     for trigger in triggers.iter().filter(|trigger| trigger.at.is_none_or(|at| at == time)) {

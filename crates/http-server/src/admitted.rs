@@ -110,7 +110,7 @@ impl Drop for Admitted {
     }
 }
 
-/// Guard of an active request.
+/// Marks a request as active, and its connection as busy, until this guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Busy {
     admitted: Arc<Admitted>,

@@ -19,7 +19,8 @@ pub(crate) struct Arrival {
     budget: Budget,
     time: Duration,
     charge: Charge,
-    /// Holds `charge` while the reader waits for more bytes, so that another request can reclaim the memory.
+    /// Holds the body's memory reservation (`charge`) while the reader waits for more bytes, so that another
+    /// request can reclaim the memory.
     loan: Option<Loan>,
     /// Start time of the current part, and its number of received bytes.
     since: Instant,
@@ -72,7 +73,8 @@ impl Arrival {
         Ok(())
     }
 
-    /// Grows the charge to `bytes`, the total received so far. Waits briefly if the budget is exhausted.
+    /// Grows the body's memory reservation to `bytes`, the total received so far. Waits briefly if the budget is
+    /// exhausted.
     pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), Busy> {
         self.charge.grow(&self.budget, bytes).await
     }
@@ -83,7 +85,7 @@ impl Arrival {
         Ok(())
     }
 
-    /// Returns the charge of a body that has arrived in full.
+    /// Returns the memory reservation of a body that has arrived in full.
     pub(crate) fn into_charge(self) -> Charge {
         self.charge
     }

@@ -99,7 +99,7 @@ pub async fn read_body(
     loop {
         let received = first.as_ref().map_or(whole.len(), Bytes::len);
         let frame = match body.is_end_stream() {
-            // The whole body has arrived, and the request is waiting for a response slot.
+            // Apply no timeout: the whole body has arrived, and the request is only waiting for a response slot.
             true => body.frame().await,
             // Cancel-safe: a frame is either received in full or stays in the body.
             false => tokio::select! {

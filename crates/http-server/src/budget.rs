@@ -67,8 +67,8 @@ impl Budget {
         Ok(Charge { bytes, pages: Some(taken.map_err(|_| busy)?) })
     }
 
-    /// Lets other requests reclaim the charge of a body that has been waiting since `since`. Wakes `reader` if
-    /// they do.
+    /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`. Wakes
+    /// `reader` if a request takes the memory.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         self.lent.lend(charge, since, reader)
     }

@@ -41,7 +41,8 @@ impl Priority {
     }
 }
 
-/// Serves a connection. After a long poll, the connection needs a permit for its next poll.
+/// Drives the future of a connection. After a poll that took long, the connection must get a permit before it is
+/// polled again.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,

@@ -188,7 +188,7 @@ impl AsyncRead for Connection {
                 "the peer sent too many HTTP/2 control frames, such as pings",
             )));
         }
-        // On HTTP/2, new bytes need not start a request: they may acknowledge a ping, for example.
+        // Only on HTTP/1.1 do new bytes start a request. On HTTP/2 they may acknowledge a ping, for example.
         let begins = first && this.admitted.requests() > 0 && !this.is_http2();
         if begins && !this.admitted.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);

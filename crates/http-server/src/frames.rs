@@ -24,7 +24,7 @@ pub(crate) struct Frames<B = Incoming> {
     progress: Progress,
     /// The timer and memory charge of the message that is arriving. `None` between messages.
     arrival: Option<Arrival>,
-    /// The charge of the last complete message, held until the reader polls again.
+    /// The memory reservation of the last complete message, held until the reader polls again.
     arrived: Charge,
 }
 
@@ -106,7 +106,7 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        // The reader polls again, so it has consumed the previous message.
+        // Release the memory of the previous message: the reader is polling again, so it has consumed that message.
         this.arrived = Charge::default();
         let frame = match Pin::new(&mut this.body).poll_frame(context) {
             Poll::Ready(frame) => frame,

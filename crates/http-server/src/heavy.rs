@@ -54,9 +54,10 @@ impl HeavyWork {
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // Wait for the connection's turn first, so that each connection has only one entry in the shared queue.
+        // Acquire the permits of the connection and the principal first, so that each connection has only one entry
+        // in the shared queue.
         let turn = wait_for_turn().await;
-        // The semaphore is never closed.
+        // `acquire` cannot fail, because the semaphore is never closed.
         let place = self.places.acquire().await.ok();
         let work = move || {
             let done = work();
@@ -95,7 +96,7 @@ struct Turn {
 /// Acquires the permits of this request's connection and principal. Returns `None` outside a request.
 async fn wait_for_turn() -> Option<Turn> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
-    // The semaphores are never closed.
+    // Acquiring cannot fail, because the semaphores are never closed.
     let of_connection = connection.turn.acquire_owned().await.ok();
     let of_principal = match connection.authenticated.principal() {
         Some(principal) => places_of(principal).acquire_owned().await.ok(),

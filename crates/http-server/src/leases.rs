@@ -1,6 +1,7 @@
-//! Responses whose chunks are shared with other responses and with their source. A response keeps its chunks alive
-//! even after the source has replaced them, so the memory held by slow readers must be limited. Each response
-//! therefore holds its chunks as a *lease*, which the server can revoke by aborting the response.
+//! Responses that are built from shared chunks of memory, such as cached parts of the cluster state. A response
+//! keeps its chunks alive even after the source has replaced them, so the memory held by slow readers must be
+//! limited. Each response therefore holds its chunks as a *lease*, which the server can revoke by aborting the
+//! response.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Every limit of a port. `docs/limits.md` shows them to operators.
+//! All size, time and count limits of the HTTP server. `docs/limits.md` documents them for operators.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ const PEER: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Size up to which a request or response is not charged, so that small requests succeed when the budget is
-/// exhausted.
+/// Requests and responses up to this size do not count against the memory budget, so that small requests succeed
+/// even when the budget is exhausted.
 pub const FREE_BYTES: usize = 64 * 1024;
 /// Memory budget for all large requests and responses of a port; enough for two decoded messages of maximum size.
 pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;

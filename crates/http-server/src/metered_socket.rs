@@ -1,8 +1,8 @@
 //! Counts the bytes that peers send before they authenticate.
 //!
-//! A peer can make the server buffer a partial TLS handshake, bodies just too small to be charged, or data for
-//! queued requests. Thousands of connections with half a megabyte each would exhaust memory. All bytes from an
-//! unauthenticated peer therefore count as held until all its requests are answered.
+//! A peer can make the server buffer a partial TLS handshake, bodies just too small to count against the memory
+//! budget, or data for queued requests. Thousands of connections with half a megabyte each would exhaust memory.
+//! All bytes from an unauthenticated peer therefore count as held until all its requests are answered.
 
 use std::io;
 use std::pin::Pin;

@@ -37,7 +37,7 @@ impl ResponseSlots {
         // Handlers of these methods do not read a body.
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if is_read || request.body().is_end_stream() {
-            // The semaphore is never closed.
+            // `acquire` cannot fail, because the semaphore is never closed.
             let _slot = self.0.acquire().await;
             return answer(request).await;
         }

@@ -197,7 +197,8 @@ fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
     builder
         .http1()
         .timer(TokioTimer::new())
-        // The module `connection` implements this timeout instead, and explains why.
+        // Disable hyper's header timeout. The module `connection` implements that timeout instead, and explains
+        // why.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER)
         .max_headers(HEADERS);
@@ -299,8 +300,9 @@ impl HttpBody for Answer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other chunks
-        // may be shared between responses, or belong to a response that is charged as a whole.
+        // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other
+        // chunks may be shared between responses, or belong to a response whose memory is already reserved in the
+        // budget.
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|frame| {
             frame.map_data(|bytes| {

@@ -15,8 +15,8 @@ use crate::connection_limiter::lock;
 /// be aborted. A body that arrives at 1 MiB per second or faster never stalls.
 const STALLED: Duration = Duration::from_millis(250);
 
-/// The memory charges of all bodies that are waiting for data, which other requests may reclaim. Shared by all
-/// clones.
+/// The memory reservations of all request bodies that are waiting for data. Other requests may reclaim this memory.
+/// Shared by all clones.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lent {
     table: Arc<Mutex<Table>>,
@@ -33,7 +33,7 @@ struct Table {
 type Key = (Instant, u64);
 
 impl Lent {
-    /// Lets other requests reclaim the charge of a body that has been waiting since `since`.
+    /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         let mut table = self.table();
         table.next += 1;
@@ -60,7 +60,8 @@ impl Lent {
         }
         let removed = keys.iter().filter_map(|key| table.charges.remove(key));
         let readers = Vec::from_iter(removed.map(|(_, reader)| reader));
-        // Unlock first: waking can drop a reader, whose loan then locks the table.
+        // Unlock the table before waking the readers. Waking can drop a reader, and dropping its `Loan` locks the
+        // table.
         drop(table);
         if free > 0 {
             let bodies = readers.len();
@@ -79,7 +80,7 @@ impl Lent {
     }
 }
 
-/// The charge of a waiting body, which other requests can reclaim.
+/// A handle to the memory reservation of a body that is waiting for data. Other requests can reclaim that memory.
 #[derive(Debug)]
 pub(crate) struct Loan {
     lent: Lent,
@@ -87,7 +88,7 @@ pub(crate) struct Loan {
 }
 
 impl Loan {
-    /// Resolves when another request has taken the charge.
+    /// Resolves when another request has reclaimed the body's memory.
     pub(crate) fn poll_taken(&self, context: &Context<'_>) -> Poll<()> {
         match self.lent.table().charges.get_mut(&self.key) {
             Some((_, reader)) => {
@@ -98,7 +99,7 @@ impl Loan {
         }
     }
 
-    /// Returns the charge, unless another request has taken it.
+    /// Takes the memory reservation back, or returns `None` if another request has reclaimed the memory.
     pub(crate) fn recover(&self) -> Option<Charge> {
         self.lent.table().charges.remove(&self.key).map(|(charge, _)| charge)
     }

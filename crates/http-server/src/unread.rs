@@ -39,8 +39,8 @@ struct Shared {
     /// Total bytes above which connections are closed.
     limit: usize,
     total: AtomicUsize,
-    /// Total that triggers the next scan of the connections. Raised above the limit while a single large
-    /// response is tolerated, because a scan visits every connection.
+    /// The total of unread bytes at which the connections are scanned next. While a single large response is
+    /// allowed to exceed the limit, this threshold is raised, because each scan visits every connection.
     next_look: AtomicUsize,
     connections: Mutex<Connections>,
 }

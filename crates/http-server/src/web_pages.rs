@@ -89,9 +89,11 @@ impl PageRules {
             return Err(PageRefusal::Jsonp);
         }
         let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
-            // A page can make the browser prefetch a URL, which then looks as if the user had entered it.
+            // Refuse a prefetch that has side effects. A page can make the browser prefetch a URL, and the request
+            // then looks as if the user had entered the URL.
             _ if headers.contains_key("sec-purpose") && changes_by_get(request) => false,
-            // `none` means that the user entered the URL. `same-site` includes other ports, which a task may serve.
+            // Accept `none`, which means that the user entered the URL. Refuse `same-site`, which includes pages on
+            // other ports of this host, because a task may serve those.
             (Some(site), _) => site == "same-origin" || site == "none",
             // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare `Origin` instead.
             (None, Some(origin)) => named().next().is_some_and(|name| {

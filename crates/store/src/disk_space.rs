@@ -171,7 +171,7 @@ impl SpaceMonitor {
         } else if room.free >= room.headroom() + room.headroom() / 4 + room.reserve() {
             match allocate(&self.dir.join(RESERVE_NAME), room.reserve()) {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
-                // The store works without a reserve; it only copes less well with a full disk.
+                // A missing reserve file is not an error. The store only recovers less well from a full disk.
                 Err(error) => {
                     tracing::debug!(
                         store = %self.dir.display(), %error,
@@ -188,7 +188,7 @@ impl SpaceMonitor {
         let Some(room) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);
         let had = allocate(&probe, room.reserve());
-        // Also remove a partial allocation.
+        // Remove the probe file even if its allocation failed halfway.
         let removed = fs::remove_file(&probe);
         had.is_ok() && removed.is_ok()
     }

@@ -194,7 +194,7 @@ fn turned_read_only(dir: &Path) -> bool {
     let probe = dir.join("probe");
     match std::fs::File::create(&probe) {
         Ok(_) => {
-            // A leftover probe file is harmless.
+            // Ignore a failure to remove the probe file; a leftover file is harmless.
             let _ = std::fs::remove_file(&probe);
             false
         }
@@ -249,7 +249,7 @@ pub(crate) enum OutOfSpace {
 
 impl OutOfSpace {
     fn of(text: &str) -> Option<Self> {
-        // `strerror` of ENOSPC and EDQUOT.
+        // The texts that `strerror` returns for ENOSPC and EDQUOT.
         let lacks =
             [("No space left on device", Self::Space), ("Disk quota exceeded", Self::Quota)];
         lacks

@@ -230,7 +230,7 @@ impl GroupCommit {
     ) -> Result<(), rocksdb::Error> {
         let room = batch.bytes() + CHANGE_BYTES * batch.len();
         let mut compiled = WriteBatch::with_capacity_bytes(room);
-        // The marker comes first, so that `wal` finds it without parsing the rest of the batch.
+        // Put the sync marker first, so that the `wal` module finds it without parsing the rest of the batch.
         if let Some(sequence) = mark {
             compiled.put(SYNCED_KEY, synced_value(sequence));
         }
@@ -300,7 +300,8 @@ impl GroupCommit {
         error
     }
 
-    /// Schedules a sync for a logged batch that has no waiter.
+    /// Schedules a sync within [`FLUSH_INTERVAL`] for a batch that is in the WAL and whose writer does not wait for
+    /// the sync.
     pub fn joined_without_waiting(&self) {
         let mut state = self.state();
         if state.dirty_since.is_none() {
@@ -313,7 +314,7 @@ impl GroupCommit {
         }
     }
 
-    /// Schedules a sync for a logged batch, and calls `callback` afterwards.
+    /// Schedules a sync for a batch that is in the WAL, and calls `callback` after the sync.
     pub fn joined(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
@@ -326,7 +327,8 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs a logged batch on the calling thread, together with the batches of all other waiters.
+    /// Syncs a batch that is in the WAL on the calling thread, together with the batches of all other waiting
+    /// writers.
     pub fn joined_as_syncer(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
@@ -338,7 +340,8 @@ impl GroupCommit {
         self.round(state);
     }
 
-    /// Syncs once and notifies all waiters. Their batches were in the WAL before they joined.
+    /// Syncs the WAL once and notifies all waiting writers. One sync covers them all, because each writer appends
+    /// its batch before it starts to wait.
     fn round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
         let waiting = std::mem::take(&mut state.waiting);
@@ -402,7 +405,7 @@ impl GroupCommit {
                 return Err(WriteError::Gone { dir: self.dir.clone() });
             }
             self.space_monitor.maintain_reserve();
-            // A failure only makes syncs slower.
+            // Ignore a failure to extend the WAL file; it only makes syncs slower.
             if let Err(error) = preallocation::extend(&self.dir) {
                 tracing::debug!(
                     store = %self.dir.display(), %error,
@@ -430,7 +433,7 @@ impl GroupCommit {
         let mut state = self.state();
         loop {
             if let Some(first) = state.failure.clone() {
-                // Held batches can no longer be written.
+                // The store has failed, so the batches that wait in memory can no longer be written.
                 let waiting = state.held.drain();
                 state.full_since = None;
                 drop(state);
@@ -477,8 +480,8 @@ impl GroupCommit {
         self.wake.wait_timeout(state, time).unwrap_or_else(PoisonError::into_inner).0
     }
 
-    /// Tests with a write without data whether RocksDB accepts writes again. RocksDB never recovers from a quota
-    /// error, so in that case this fails the store with [`WriteError::Reopen`] once the quota has space.
+    /// Checks whether RocksDB accepts writes again, by trying a write without data. RocksDB never recovers from a
+    /// quota error. In that case, once the quota has space, this fails the store with [`WriteError::Reopen`].
     fn try_again(&self) {
         let state = self.state();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);

@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use crate::batch::Batch;
 use crate::group_commit::Callback;
 
-/// Maximum bytes and number of held batches. Held writes stem from work already accepted, so these limits are
-/// only a safety net. They allow for an agent that checkpoints large tasks several times during one slow sync.
-/// A single larger batch is accepted, because its memory is already allocated.
+/// Maximum total size and number of the batches that wait in memory. These limits are only a safety net, because
+/// the batches come from work that was already accepted. They are large enough for an agent that checkpoints large
+/// tasks several times during one slow sync.
+///
+/// An empty queue accepts a batch of any size, because that batch's memory is already allocated.
 const HELD_BYTES_MAX: usize = 128 << 20;
 const HELD_MAX: usize = 65_536;
 

@@ -1,7 +1,8 @@
 //! The expected kind, format and column families of a store.
 
-/// Kind, format version and families of a store. A store remembers kind and version from its creation;
-/// opening checks them, so that an agent never opens a master's directory, nor an old binary a new format.
+/// The kind, format version and column families of a store. A store records its kind and version when it is
+/// created, and opening the store checks both. An agent therefore never opens a master's store, and an old binary
+/// never opens a newer format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     /// The kind of daemon that owns the store, such as `master`; one word of lowercase letters and `-`.

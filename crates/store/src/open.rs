@@ -88,7 +88,8 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Returns whether a file may be left by an interrupted creation (which writes `CURRENT` last) or by `mkfs`.
+/// Returns whether a file of this name may come from `mkfs`, or from an interrupted creation of the database.
+/// RocksDB writes the file `CURRENT` last.
 fn is_left_by_creation(name: &str) -> bool {
     matches!(name, "LOCK" | "LOG" | "IDENTITY" | "lost+found" | disk_space::RESERVE_NAME)
         || ["LOG.old.", "MANIFEST-", "OPTIONS-"].iter().any(|prefix| name.starts_with(prefix))
@@ -99,7 +100,7 @@ fn is_left_by_creation(name: &str) -> bool {
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     let engine = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
     let Some(value) = db.get(FORMAT_KEY).map_err(engine)? else {
-        // A database without a marker is ours only if nothing was ever written to it.
+        // A database without a format marker is accepted only if it is empty, as after an interrupted creation.
         if db.latest_sequence_number() != 0 {
             return Err(OpenError::NotAStore {
                 dir: dir.to_owned(),

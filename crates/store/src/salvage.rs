@@ -201,7 +201,7 @@ impl Salvage {
                 .damage
                 .push(format!("none of the database's table (SST) files can be read: {error}")),
         }
-        // A leftover copy only wastes space.
+        // Ignore a failure to remove the copy; a leftover copy only wastes space.
         let _ = fs::remove_dir_all(&copy);
         pieces.replay(dir, layout);
         self.damage.append(&mut pieces.damage);
@@ -222,7 +222,8 @@ impl Salvage {
         for family in &layout.families {
             let Some(handle) = db.cf_handle(family) else { continue };
             let records = self.families.entry(family).or_default();
-            // Scan from both ends. Only records between two damaged blocks are lost.
+            // Scan forwards and backwards, each time up to the first damaged block. Only the records between two
+            // damaged blocks are lost.
             let mut damaged = None;
             for mode in [IteratorMode::Start, IteratorMode::End] {
                 for item in db.iterator_cf(handle, mode) {

@@ -43,7 +43,7 @@ pub(crate) struct SyncLatency {
     /// End time and duration of the latest sync.
     latest: Option<(Instant, Duration)>,
     warned: Option<Instant>,
-    /// True if slowness was logged and recovery was not logged yet.
+    /// True if a slow-disk warning was logged and the disk's recovery has not been logged yet.
     told: bool,
 }
 

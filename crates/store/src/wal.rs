@@ -74,7 +74,7 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(numbered.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Returns a store's log files, oldest first, each with its written length excluding preallocation. For tests
+/// Returns a store's log files, oldest first, each with its written length excluding preallocation. Used by tests
 /// that simulate a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn written_logs(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {

@@ -19,7 +19,8 @@ impl fmt::Display for Chain<'_> {
         let mut at = self.0;
         while let Some(source) = at.source() {
             let text = source.to_string();
-            // Errors of other crates often include their source in their own message.
+            // Skip a source whose text was just printed. Errors of other crates often include their source in their
+            // own message.
             if !said.ends_with(&text) {
                 write!(f, ": {text}")?;
             }

@@ -77,7 +77,8 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         (None, Some(filter)) => (filter, "RUST_LOG"),
         (None, None) => (DEFAULT_FILTER.to_owned(), "the default"),
     };
-    // `EnvFilter` would treat a misspelled level as a crate name and silence everything else.
+    // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a crate name and
+    // silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let read = match is_word.then(|| filter.parse::<LevelFilter>()) {
         Some(Ok(level @ (LevelFilter::INFO | LevelFilter::WARN))) => {
@@ -85,7 +86,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         }
         Some(Ok(level)) => Ok(EnvFilter::default().add_directive(level.into())),
         Some(Err(error)) => Err(ParseError::from(Box::<dyn Error + Send + Sync>::from(error))),
-        // Later directives replace earlier ones.
+        // Put the user's filter last, so that its directives override those in `QUIET`.
         None => EnvFilter::try_new(format!("{QUIET},{filter}")),
     };
     read.map_err(|source| LogError::Filter { filter, origin, source })

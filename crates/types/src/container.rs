@@ -139,7 +139,7 @@ impl ContainerRequest {
             request.read_linux_info(linux)?;
         }
         let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
-        // As in Mesos, the type decides which of `docker` and `mesos` counts.
+        // As in Mesos, `container.type` decides whether `container.docker` or `container.mesos` is used.
         match (info.r#type == Type::Docker as i32, &info.docker) {
             (true, Some(docker)) => request.read_docker_info(docker)?,
             (true, None) => {
@@ -177,7 +177,8 @@ impl ContainerRequest {
         self.image.is_some() && !self.privileged
     }
 
-    /// Returns whether the container can affect the host or other tenants as only root should, whichever user it names.
+    /// Returns whether the container needs the same authorization as running as root, because it can affect the
+    /// host or other tenants whichever user it runs as.
     pub fn is_root_equivalent(&self) -> bool {
         let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
         self.privileged

@@ -62,8 +62,8 @@ pub enum ResourceOperation {
 pub struct Conversion {
     pub consumed: Resources,
     pub converted: Resources,
-    /// Requires that no other copy of `consumed` remains. A shared volume cannot be destroyed while
-    /// in use.
+    /// True if the step fails while another copy of `consumed` remains. Each user of a shared volume holds a copy,
+    /// and the volume cannot be destroyed while it is in use.
     pub last_copy: bool,
 }
 
@@ -258,8 +258,8 @@ impl Resource {
         dynamic || self.persistence_id().is_some()
     }
 
-    /// Returns the conversion that produces this resource from its configured form, which has no
-    /// dynamic reservations and no volume.
+    /// Returns the conversion that creates this resource from the resource in the agent's configuration, which has
+    /// no dynamic reservations and no volume.
     pub fn made_of_configured(&self) -> Conversion {
         let mut configured = without_volume(self);
         let fixed = self.reservations.iter().take(1);

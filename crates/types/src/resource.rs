@@ -13,7 +13,7 @@ use crate::value::Value;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourceName(Name);
 
-// In alphabetical order, so that lists of resources print sorted.
+// The variants are in alphabetical order, so that lists of resources print sorted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Name {
     Cpus,
@@ -325,14 +325,15 @@ impl Resource {
         self.order(other) == Ordering::Equal
     }
 
-    /// Returns whether lists count copies of this resource instead of adding the values. True for
-    /// shared volumes, persistent volumes and indivisible disks.
+    /// Returns whether this resource never merges with an equal resource, so that [`Resources`](crate::Resources)
+    /// counts its copies instead of adding the amounts. True for shared volumes, persistent volumes and indivisible
+    /// disks.
     pub(crate) fn is_counted(&self) -> bool {
         self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_whole())
     }
 
-    /// Compares resources for sorting. `Equal` means fungible, or copies of the same counted
-    /// resource.
+    /// Compares resources for sorting. `Equal` means that the resources can be merged, or are copies of the same
+    /// volume or indivisible disk.
     pub(crate) fn order(&self, other: &Resource) -> Ordering {
         self.name
             .cmp(&other.name)

@@ -1,6 +1,5 @@
-//! Redaction of inline secrets. Only the task receives their values. In persisted or displayed
-//! messages a secret is *withheld*: it has type VALUE but no value. Frameworks may not send such a
-//! secret.
+//! Redaction of inline secrets. Only the task receives their values. In persisted or displayed messages a secret is
+//! *withheld*: it has type VALUE but no value. Frameworks may not send a secret of type VALUE without a value.
 
 use mezzo_proto::v1;
 

@@ -10,7 +10,8 @@ use crate::unpack::UnpackError;
 /// An image on the agent's file system that cannot be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LocalError {
-    /// The cases are not distinguished, so that a task cannot probe the host's files.
+    /// One error covers both a missing path and a forbidden path, so that a task cannot find out which files exist
+    /// on the host.
     #[error(
         "{path} does not exist or is not below a directory in the agent's --image-local-dirs; \
          move the image into such a directory, or add its directory to that flag"
@@ -45,7 +46,7 @@ pub enum LocalError {
 }
 
 impl LocalError {
-    /// Returns a conversion for `map_err`.
+    /// Returns a closure for `map_err` that wraps an I/O error in [`LocalError::Read`].
     pub(super) fn read<E: Into<io::Error>>(path: &Path) -> impl FnOnce(E) -> LocalError {
         move |error| LocalError::Read { path: path.to_owned(), source: Arc::new(error.into()) }
     }

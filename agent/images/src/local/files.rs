@@ -19,13 +19,15 @@ use crate::unpack::{Kind, TarReader, UnpackError, clean};
 /// Maximum number of entries in an archive. An image has about four per layer.
 const ENTRIES_MAX: usize = 100_000;
 
-/// Maximum number of links that lead to a file. Docker links a repeated layer to its first occurrence.
+/// Maximum number of links to follow to reach a file in an archive. `docker save` stores a repeated layer as a link
+/// to its first occurrence.
 const LINKS_MAX: usize = 8;
 
 pub(crate) struct LocalFiles {
     path: PathBuf,
     source: File,
-    /// The table of contents, if the source is an archive. Names are hashed to bound their size.
+    /// The table of contents, if the source is an archive. The keys are digests of the file names, so that long
+    /// names cannot exhaust memory.
     members: Option<HashMap<Digest, Member>>,
 }
 
@@ -37,7 +39,7 @@ enum Member {
 /// A file of a directory or an archive.
 pub(crate) struct LocalFile {
     file: File,
-    /// The position of the unread content.
+    /// The byte range of `file` that has not been read yet.
     range: Range<u64>,
 }
 
@@ -55,7 +57,8 @@ impl LocalFiles {
             return Err(refused());
         }
         let flags = if is_directory { OFlags::DIRECTORY } else { OFlags::empty() };
-        // A link in the resolved path was created after the check.
+        // Refuse symbolic links. The resolved path had none, so an attacker must have added any link after the
+        // check above.
         let source = open(CWD, &resolved, flags, ResolveFlags::NO_SYMLINKS);
         let source = source.map_err(LocalError::read(path))?;
         let members = (!is_directory).then(|| list_members(&source)).transpose();
@@ -122,7 +125,7 @@ fn open(
     flags: OFlags,
     resolve: ResolveFlags,
 ) -> Result<File, Errno> {
-    // Opening a pipe must not wait for a writer.
+    // Use `NONBLOCK`, because opening a named pipe would otherwise wait for a writer.
     let flags = flags | OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     openat2(directory, path, flags, Mode::empty(), resolve).map(File::from)
 }

@@ -27,7 +27,7 @@ pub enum PullError {
     #[error(transparent)]
     Manifest(#[from] ManifestError),
 
-    /// The bottom layer has the number 1.
+    /// A layer could not be unpacked. `number` counts from 1, starting at the bottom layer.
     #[error("could not unpack layer {number} of the image")]
     Layer {
         number: usize,

@@ -1,4 +1,5 @@
-//! Lets equal requests share one pull, and limits the pulls of each owner.
+//! Lets concurrent requests for the same image share one pull, which is called a *flight*. Also limits the number
+//! of running pulls of each owner (tenant).
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -17,10 +18,12 @@ use crate::reference::Reference;
 use crate::store::Access;
 use crate::sync::WeakMap;
 
-/// Maximum number of running pulls per owner. Owners share no limit, so a slow registry delays only its own users.
+/// Maximum number of running pulls per owner. There is no global limit, so a slow registry delays only the owners
+/// that pull from it.
 const PULLS_PER_OWNER: usize = 4;
 
-/// Shortest interval between two progress reports to a request. A pull may have a thousand requests.
+/// Minimum interval between two progress reports to a request. Reports are throttled because a thousand requests
+/// may wait for one pull.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of a pull's task. Dropping the last clone aborts the task.
@@ -29,14 +32,16 @@ type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
 /// The pulls that have waiting requests.
 #[derive(Default)]
 pub(crate) struct Flights {
-    /// Requests are equal if they agree in reference, access and `always_pull`.
+    /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same
+    /// `always_pull`.
     flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
     turns: WeakMap<String, Semaphore>,
 }
 
 #[derive(Default)]
 struct Flight {
-    /// `None` until the owner of any waiting request has a turn.
+    /// The future result of the pull. `None` until the pull starts, which needs a permit of the owner of any
+    /// waiting request.
     outcome: watch::Sender<Option<Outcome>>,
     reporter: Reporter,
 }

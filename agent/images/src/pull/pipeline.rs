@@ -38,13 +38,13 @@ enum Input {
         files: Arc<LocalFiles>,
         layer: LocalLayer,
     },
-    /// The layer is stored, and the requester has proved its access.
+    /// The layer is already stored, and the registry has confirmed that the requester may read it.
     Stored {
         layer: Arc<Layer>,
     },
 }
 
-/// The blocking work for one layer.
+/// The work of unpacking one layer, which runs on a blocking thread.
 struct Unpacking {
     store: Arc<ImageStore>,
     ids: LayerIds,
@@ -86,7 +86,8 @@ impl<'a> Pipeline<'a> {
         tokio::select! {
             biased;
             Err(error) = downloads.try_collect::<()>() => {
-                // Unpacking ends at the first missing blob. Its thread must finish before the clean-up starts.
+                // Unpacking stops at the first layer that was not downloaded. Wait for its thread, which must
+                // finish before the pull's data is removed.
                 let _ = unpacking.await;
                 Err(error)
             }
@@ -158,7 +159,7 @@ impl Unpacking {
                 }
             };
             self.store.add_origin(&layer, origin);
-            // Deleting the blob now usually saves writing it to the disk.
+            // Release the blob so that it can be deleted now, usually before the kernel has written it to disk.
             drop(blob);
             self.store.discard(&[origin], &[]);
             Ok(layer)
@@ -179,7 +180,8 @@ impl Unpacking {
         let expected = Expected { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
         let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
-            // The layer came from another source. This source must prove that it has the content too.
+            // The layer is already stored, but came from another source. Verify this source's blob without
+            // unpacking it, so that knowing a digest is not enough to get the layer.
             return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
         }
         let lower = store.layer_paths(lower);

@@ -21,7 +21,7 @@ pub struct Progress {
 #[derive(Clone, Default)]
 pub(crate) struct Reporter(watch::Sender<Progress>);
 
-/// Counts the bytes of one layer.
+/// Counts the downloaded bytes of one layer and adds them to the pull's progress.
 pub(crate) struct Meter<'a> {
     reporter: &'a Reporter,
     counted: u64,
@@ -50,7 +50,7 @@ impl Reporter {
 }
 
 impl Meter<'_> {
-    /// Returns the highest position so far.
+    /// Returns the highest byte offset that the layer's download has reached.
     pub(crate) fn position(&self) -> u64 {
         self.counted
     }

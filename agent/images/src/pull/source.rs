@@ -14,13 +14,13 @@ use crate::registry::Repository;
 use crate::store::{ImageStore, Origin};
 use crate::sync::blocking;
 
-/// A source that has resolved the reference to a digest.
+/// The registry or local files that an image comes from, after the image's reference was resolved to a digest.
 pub(super) enum Source {
     Registry { repository: Arc<Repository>, manifest: Vec<u8> },
     Local(LocalImage),
 }
 
-/// The content of an image that is not stored yet.
+/// The configuration and the list of layers of an image that is not stored yet.
 pub(super) struct Plan {
     pub(super) config: ImageConfig,
     /// One step per layer, bottom first.
@@ -99,7 +99,8 @@ impl Source {
     }
 }
 
-/// Descends through indexes, and returns the configuration and the layers of the platform's manifest.
+/// Follows image indexes to the manifest for the agent's platform. Returns that manifest's configuration and
+/// layers.
 async fn select_manifest(
     repository: &Repository,
     mut manifest: Vec<u8>,

@@ -11,7 +11,8 @@ use super::{RegistryError, RegistryFault, Repository};
 /// Maximum number of retries in a row that receive no new data.
 const RETRIES_MAX: u32 = 5;
 
-/// Tries each endpoint once per round. Another round follows if the last endpoint had a transient failure.
+/// The attempts of one request. A *round* tries each mirror and then the registry. Another round follows if the
+/// last endpoint had a transient failure.
 pub(super) struct Attempts<'a> {
     repository: &'a Repository,
     capability: Capability,
@@ -38,7 +39,8 @@ impl<'a> Attempts<'a> {
             has_reported: false,
         };
         attempts.start_round();
-        // A mirror that is down must not delay every request of the pull.
+        // Skip mirrors that were unreachable earlier in this pull, so that they do not delay every request. Always
+        // keep the last endpoint, which is normally the registry itself.
         let last = attempts.round.pop_back();
         attempts.round.retain(|mirror| !mirror.is_unreachable());
         attempts.round.extend(last);
@@ -68,7 +70,8 @@ impl<'a> Attempts<'a> {
         tracing::info!(error = %self.last_error, "a request to an image registry failed");
     }
 
-    /// Notes that an attempt received new data, so that a long download may be interrupted any number of times.
+    /// Resets the retry count after an attempt received new data, so that a long download survives any number of
+    /// interruptions.
     pub(super) fn made_progress(&mut self) {
         self.retries = 0;
     }

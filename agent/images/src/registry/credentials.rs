@@ -60,7 +60,8 @@ impl Keychain {
         repository: &str,
     ) -> Result<Option<Credentials>, CredentialsError> {
         if let Some(task) = &self.task {
-            // A task's helpers are ignored: they would run as root and could read the agent's credentials.
+            // Ignore credential helpers in a task's configuration: they would run as root and could read the
+            // agent's credentials.
             let config = serde_json::from_slice::<DockerConfig>(task).map_err(|_| InvalidEntry);
             let found = config.and_then(|config| config.stored(host, repository));
             if let Some(credentials) = found.map_err(|_| CredentialsError::Task)? {
@@ -113,7 +114,8 @@ impl DockerConfig {
     }
 }
 
-/// Splits a key into its host and its repository prefix. The path of a URL names an API version, not a repository.
+/// Splits a key of `auths` into its host and its repository prefix. A key that is a URL has no prefix, because its
+/// path names an API version, such as `/v1/`.
 fn split_key(key: &str) -> (String, &str) {
     let url = key.split_once("://").map(|(_, address)| address);
     let address = url.unwrap_or(key).trim_end_matches('/');

@@ -21,7 +21,7 @@ const CHUNKS_AHEAD: usize = 8;
 
 type LockedFile = OwnedMutexGuard<BlobFile>;
 
-/// The failure of one attempt. Only a registry's fault is worth another attempt.
+/// The failure of one download attempt. Only failures of the registry are retried; failures of the store are not.
 enum Failure {
     Registry(RegistryFault),
     Store(StoreError),
@@ -40,8 +40,8 @@ impl From<StoreError> for Failure {
 }
 
 impl Repository {
-    /// Completes the file of a blob and verifies it. Always makes a request, so that the registry checks the requester's
-    /// access even if another pull downloaded the content.
+    /// Downloads the missing part of a blob and verifies the blob. Always makes a request, so that the registry
+    /// checks the requester's access even if another pull downloaded the content.
     pub(crate) async fn download(
         &self,
         descriptor: &Descriptor,
@@ -91,7 +91,8 @@ impl Download<'_, '_> {
             return Ok(());
         }
         with_file(file, BlobFile::clear).await?;
-        // The earlier part may be the wrong one, for example after a power loss.
+        // If the download was resumed, the bytes that were already on disk may be corrupt, for example after a
+        // power loss. Report a transient failure then, so that the download starts again from the beginning.
         let is_resumed = offset > 0;
         Err(Failure::Registry(if is_resumed {
             RegistryFault::NotResumed { path }
@@ -116,7 +117,8 @@ impl Download<'_, '_> {
         self.endpoint.request(Method::GET, path, HeaderMap::new()).await
     }
 
-    /// Appends the body to the file. The writing thread keeps the lock, so it finishes safely if the pull is cancelled.
+    /// Appends the response body to the blob's file. The writing thread holds the blob's lock, so it finishes
+    /// safely even if the pull is cancelled.
     async fn receive(
         &mut self,
         mut response: Response,
@@ -153,7 +155,7 @@ fn is_usable_from(response: &Response, offset: u64) -> bool {
         || range.is_some_and(|range| range.as_bytes().starts_with(expected.as_bytes()))
 }
 
-/// Starts `operation` on a blocking thread, and returns the lock with its result.
+/// Runs `operation` on a blocking thread. Returns the locked file together with the operation's result.
 fn with_file<T: Send + 'static>(
     mut file: LockedFile,
     operation: impl FnOnce(&mut BlobFile) -> Result<T, StoreError> + Send + 'static,

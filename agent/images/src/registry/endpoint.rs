@@ -19,7 +19,7 @@ use super::{HostsError, RegistryFault};
 /// Maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 10;
 
-/// One repository on one host.
+/// A connection to one repository on one registry or mirror.
 pub(super) struct Endpoint {
     pub(super) settings: HostSettings,
     pub(super) repository: String,
@@ -34,14 +34,14 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Blocks while it loads the system's CA certificates.
+    /// Creates the HTTP client. Blocks while it loads the system's CA certificates.
     pub(super) fn new(
         settings: HostSettings,
         repository: &str,
         keychain: &Arc<Keychain>,
         stall_timeout: Duration,
     ) -> Result<Endpoint, HostsError> {
-        // Fails harmlessly if a provider is already installed.
+        // Install rustls' crypto provider. This fails harmlessly if a provider is already installed.
         let _ = ring::default_provider().install_default();
         let builder = || {
             let mut builder = Client::builder()
@@ -56,7 +56,8 @@ impl Endpoint {
             if is_loopback(&settings.url) { builder.no_proxy() } else { builder }
         };
         let certificates = || settings.certificates.iter().cloned();
-        // A machine without CA certificates can still use a private CA or plain HTTP.
+        // If loading the system's CA certificates fails, use only the configured certificates. A machine without CA
+        // certificates can still use a private CA or plain HTTP.
         let client = builder().tls_certs_merge(certificates()).build();
         let client = client.or_else(|_| builder().tls_certs_only(certificates()).build());
         let client = client.map_err(|_| HostsError {
@@ -106,7 +107,8 @@ impl Endpoint {
             }
             response => response?,
         };
-        // A challenge from the target of a redirect is ignored, because it could name any token service.
+        // Log in only if the registry itself sent the challenge. The target of a redirect could name a token
+        // service that steals the credentials.
         let is_own = response.url().origin() == self.url(path).origin();
         if response.status() == StatusCode::UNAUTHORIZED && is_own {
             let mut current = self.session.lock().await;
@@ -201,7 +203,7 @@ impl Endpoint {
         let root = url.path().trim_end_matches('/');
         url.set_path(&format!("{root}/{}/{path}", self.repository));
         if self.uses_http.load(Ordering::Relaxed) {
-            // Changing between these two schemes cannot fail.
+            // `set_scheme` cannot fail for a change from https to http.
             let _ = url.set_scheme("http");
         }
         if let Some(namespace) = &self.settings.namespace {

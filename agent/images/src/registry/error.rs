@@ -9,10 +9,11 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use tokio_rustls::rustls;
 
-/// Longest reason of a transport error. A TLS error quotes names from the peer's certificate.
+/// Maximum length of the reason in a network or TLS error. A TLS error quotes names from the peer's certificate,
+/// which can be long.
 const REASON_CHARS_MAX: usize = 200;
 
-/// The last failure of a request that no mirror and no retry could serve.
+/// A registry request that failed on all mirrors and after all retries. Holds the last failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("registry {host} {fault}")]
 pub struct RegistryError {
@@ -107,7 +108,7 @@ impl RegistryFault {
     }
 }
 
-/// Like [`Error::source`], which skips the error that an [`io::Error`] wraps.
+/// Returns the cause of an error. Unlike [`Error::source`], does not skip the error that an [`io::Error`] wraps.
 fn inner_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error.downcast_ref::<io::Error>() {
         Some(error) => Some(error.get_ref()?),

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Size limit of a helper's output.
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 
-/// The name under which helpers store Docker Hub.
+/// The key under which credential helpers store the credentials for Docker Hub.
 const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
 
 /// The start of the output of a helper that has no credentials for a host.

@@ -21,7 +21,8 @@ const DOCKER_HUB_SERVER: &str = "https://registry-1.docker.io";
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Capability {
-    /// Convert a tag to a manifest. This needs trust, because no digest can verify the answer.
+    /// The host may resolve a tag to a manifest. Such a host must be trusted, because there is no digest to verify
+    /// its response against.
     Resolve,
     Pull,
     Push,
@@ -60,7 +61,7 @@ struct HostsFile {
 struct Section {
     capabilities: Option<Vec<Capability>>,
     ca: Option<List<PathBuf>>,
-    /// Files with a certificate and its key, or pairs of files.
+    /// The TLS client certificates. Each entry is one file with a certificate and its key, or a pair of files.
     client: Option<List<List<PathBuf>>>,
     skip_verify: bool,
     override_path: bool,
@@ -121,7 +122,7 @@ fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile
         match fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(format!("{}: {error}", path.display())),
-            // The full error would quote the line, which may contain a secret header.
+            // Do not report the parser's full error: it quotes the line, which may contain a secret header.
             Ok(text) => match toml::from_str(&text) {
                 Ok(file) => return Ok((directory, file)),
                 Err(error) => return Err(format!("{}: {}", path.display(), error.message())),
@@ -151,7 +152,7 @@ impl Section {
         url.set_path(&format!("{path}{suffix}"));
         let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
         let host = normalize_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
-        // The URL omits a default port.
+        // Compare the address as written too, because the parsed URL omits a default port.
         let is_registry = address == registry || host == registry;
         Ok(HostSettings {
             may_use_http: !has_scheme && is_loopback(&url),

@@ -27,7 +27,7 @@ enum Identity {
     #[default]
     Anonymous,
     Authenticated,
-    /// Credentials exist, but were not sent to this token service.
+    /// The agent has credentials, but did not send them, because the token service is in another domain.
     Withheld {
         service: String,
     },
@@ -40,7 +40,7 @@ struct TokenResponse {
 }
 
 impl Session {
-    /// Explains why the registry refuses this session.
+    /// Returns the error to report when the registry denies a request of this session.
     pub(super) fn denial(&self) -> RegistryFault {
         match self.identity.clone() {
             Identity::Anonymous => RegistryFault::LoginRequired,
@@ -51,7 +51,7 @@ impl Session {
 }
 
 impl Endpoint {
-    /// Logs in as the response `unauthorized` demands.
+    /// Logs in with the method that the `WWW-Authenticate` header of the response `unauthorized` asks for.
     pub(super) async fn login(&self, unauthorized: &Response) -> Result<Session, RegistryFault> {
         let challenge =
             Challenge::find(unauthorized.headers()).ok_or(RegistryFault::LoginRequired)?;
@@ -110,7 +110,8 @@ impl Endpoint {
             Some(Credentials::Password { user, password }) => {
                 secret.insert(AUTHORIZATION, basic(&user, &password)?);
             }
-            // OAuth 2 takes the same parameters as a form. A redirect is not followed, because it would repeat the form.
+            // For a refresh token, OAuth 2 expects the parameters in a POST form. Do not follow redirects, which
+            // would send the token to their target.
             Some(Credentials::RefreshToken(token)) => {
                 query.query_pairs_mut().extend_pairs([
                     ("grant_type", "refresh_token"),

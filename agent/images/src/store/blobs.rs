@@ -15,8 +15,8 @@ use crate::manifest::Descriptor;
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// Identifies a blob of one registry host. Hosts do not share downloads, because a host could otherwise finish another
-/// host's private download with its last byte, or corrupt it.
+/// Identifies a blob of one registry host. Downloads are not shared between hosts. Otherwise a malicious registry
+/// could corrupt the partial download of a private blob, or gain access to that blob by sending only its last byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Origin(Digest);
 

@@ -13,16 +13,17 @@ use crate::digest::Digest;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// Maximum number of tags, and of credentials, per image. A request with a forgotten value asks the registry again.
+/// Maximum number of tags, and of accepted credentials, to remember per image. A request with a tag or credentials
+/// that were dropped asks the registry again.
 const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
 
-/// The authority with which a request reads from a registry.
+/// The credentials with which a request reads from a registry. They decide which cached images the request may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Access {
     /// No credentials, or those of the agent, which every task may use.
     Public,
-    /// The credentials of a task, by their digest.
+    /// The credentials of a task, identified by their digest.
     Task(Digest),
 }
 
@@ -48,7 +49,7 @@ pub struct ImageSummary {
 }
 
 impl ImageStore {
-    /// Returns an image that `access` has pulled before, without any I/O.
+    /// Returns the cached image, without any I/O, if it was pulled before with credentials that `access` may use.
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
         let mut index = self.index();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
@@ -61,8 +62,9 @@ impl ImageStore {
         Some(self.index().images.get(key)?.content.clone())
     }
 
-    /// Syncs the image's new layers, then records them and the image, and points the reference's tag to the image.
-    /// Returns a ticket if the records changed.
+    /// Stores a pulled image: syncs its new layers, writes the records of the layers and the image, and points the
+    /// reference's tag to the image. If any record changed, also returns a ticket that resolves when the records
+    /// are on disk.
     pub(crate) fn commit(
         &self,
         reference: Arc<Reference>,

@@ -27,7 +27,8 @@ impl ImageStore {
         self.paths.space()
     }
 
-    /// Removes unused data until the headroom and `extra_bytes` more are free. Logs a failure.
+    /// Removes unused data until the free space is at least the configured headroom plus `extra_bytes`. Logs a
+    /// failure.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         let missing_bytes = || {
             let space = self.space()?;

@@ -39,7 +39,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Returns a conversion for `map_err`.
+    /// Returns a closure for `map_err` that wraps an I/O error in [`StoreError::Io`].
     pub(crate) fn io<E: Into<io::Error>>(
         action: &'static str,
         path: &Path,

@@ -1,4 +1,4 @@
-//! The fetcher's cache.
+//! The cache for files that the fetcher downloads for tasks.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,8 @@ use super::records::{FILES, FileRecord, encode};
 use super::{CacheError, ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Interval at which a waiting caller checks for its cancellation. The end of a fill wakes it immediately.
+/// Interval at which a caller that waits for another caller's download checks whether it was cancelled. The end of
+/// the download wakes the caller immediately.
 const CANCEL_CHECK: Duration = Duration::from_millis(250);
 
 /// A complete file in the cache. Garbage collection keeps it while this value or a clone exists.
@@ -55,7 +56,8 @@ impl CachedFile {
     }
 }
 
-/// The exclusive right to fill a key. Dropping it wakes the callers that wait for the key.
+/// A guard that lets only one caller write the cached file of a key. Dropping it wakes the callers that wait for
+/// the key.
 struct Filling<'a> {
     store: &'a ImageStore,
     key: Digest,
@@ -75,7 +77,7 @@ impl ImageStore {
         is_cancelled: &dyn Fn() -> bool,
         fill: impl FnOnce(&File) -> Result<(), E>,
     ) -> Result<CachedFile, CacheError<E>> {
-        // A key is typically a URL, which may contain a token.
+        // Keep only a digest of the key, because a key is typically a URL, which may contain a token.
         let key = Digest::of(key);
         let _filling = loop {
             let mut index = self.index();
@@ -113,7 +115,8 @@ impl ImageStore {
         fill(&file).map_err(CacheError::Fill)?;
         let synced = file.sync_all().and_then(|()| file.metadata());
         let metadata = synced.map_err(StoreError::io("sync", &partial.path))?;
-        // The rename needs no sync: if it is lost, the next start drops the record.
+        // The rename needs no sync. If a power loss undoes it, the next start finds no file and deletes the file's
+        // record.
         partial.publish(&path)?;
         Ok(CachedFile::new(number, path, metadata.len()))
     }

@@ -11,7 +11,8 @@ use crate::digest::Digest;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// Garbage collection limits the number of entries that are not in use.
+/// The in-memory index of the store. Its size is bounded, because garbage collection limits the number of unused
+/// entries.
 #[derive(Default)]
 pub(super) struct Index {
     /// Layers by ChainID.
@@ -57,7 +58,7 @@ pub(super) struct FileEntry {
 }
 
 impl Index {
-    /// Returns the images that share a location.
+    /// Returns the images whose reference, without tag and digest, is `location`.
     pub(super) fn images_at(&mut self, location: &str) -> impl Iterator<Item = &mut ImageEntry> {
         let key = |digest| ImageKey { location: location.to_owned(), digest };
         self.images.range_mut(key(Digest::MIN)..=key(Digest::MAX)).map(|(_, entry)| entry)

@@ -1,4 +1,5 @@
-//! Unpacked layers. A new layer is usable for other pulls at once, but gets a record only with its image.
+//! Unpacked layers. Other pulls can use a new layer immediately, but its record is written only when its image is
+//! complete.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use super::paths::{Partial, delete};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Maximum number of origins per layer. A pull from a forgotten origin downloads the layer again.
+/// Maximum number of origins (registry blobs known to contain the layer) to remember per layer. A pull from an
+/// origin that was dropped downloads the layer again.
 const ORIGINS_MAX: usize = 16;
 
 /// A complete and verified layer.
@@ -68,7 +70,7 @@ impl ImageStore {
         let layer = entry.layer.clone();
         drop(index);
         if layer.number != number {
-            // A pull from another source finished the same layer first.
+            // Delete this copy: a pull from another source stored the same layer first.
             delete(&path);
         }
         Ok(layer)

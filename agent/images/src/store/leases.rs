@@ -12,7 +12,7 @@ use super::records::{LEASES, LeaseRecord, encode};
 use super::{ImageStore, StoreError};
 use crate::image::Image;
 
-/// Longest wait for a lease that is held in memory because the disk is full or slow.
+/// Maximum time to wait for a lease to be written while the disk is full or slow.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ImageStore {

@@ -71,12 +71,12 @@ pub(super) struct Partial {
 }
 
 impl Partial {
-    /// Returns the temporary name next to `complete`.
+    /// Returns the temporary path that belongs to the final path `complete`.
     pub(super) fn of(complete: &Path) -> Partial {
         Partial { path: complete.with_extension("partial") }
     }
 
-    /// Moves `complete` to its temporary name.
+    /// Renames the file or layer at `complete` to its temporary name, in preparation for deleting it.
     pub(super) fn retire(complete: &Path) -> Result<Partial, StoreError> {
         let partial = Partial::of(complete);
         match fs::rename(complete, &partial.path) {

@@ -10,15 +10,16 @@ use crate::digest::Digest;
 use crate::image_config::ImageConfig;
 use crate::users::Accounts;
 
-/// ChainID to [`LayerRecord`].
+/// Column family that maps a ChainID to a [`LayerRecord`].
 pub(super) const LAYERS: &str = "layers";
-/// `LOCATION@DIGEST` to [`ImageRecord`].
+/// Column family that maps `LOCATION@DIGEST` to an [`ImageRecord`].
 pub(super) const IMAGES: &str = "images";
-/// `LOCATION@DIGEST` to the time of the image's last use. It changes far more often than the image's record.
+/// Column family that maps `LOCATION@DIGEST` to the time of the image's last use. The time is stored separately,
+/// because it changes far more often than the image's record.
 pub(super) const USES: &str = "uses";
-/// Holder to a list of [`LeaseRecord`]s.
+/// Column family that maps a lease holder to a list of [`LeaseRecord`]s.
 pub(super) const LEASES: &str = "leases";
-/// Digest of a cache key to [`FileRecord`].
+/// Column family that maps the digest of a cache key to a [`FileRecord`].
 pub(super) const FILES: &str = "files";
 
 pub(super) fn layout() -> Layout {

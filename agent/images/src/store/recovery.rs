@@ -21,10 +21,10 @@ use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// The layer that belongs to the caller.
+/// Number of the layer directory that the caller of this crate manages. The store never uses or deletes it.
 const RESERVED_LAYER: u64 = 0;
 
-/// Layers contain setuid programs and private data, so only root may reach them.
+/// Mode of the store's directory. Layers contain setuid programs and private data, so only root may access them.
 const ROOT_MODE: u32 = 0o700;
 
 impl ImageStore {
@@ -42,7 +42,7 @@ impl ImageStore {
         }
         fs::set_permissions(&paths.root, Permissions::from_mode(ROOT_MODE))
             .map_err(StoreError::io("set the mode of", &paths.root))?;
-        // This locks the store against other processes, so it must precede any deletion.
+        // Opening the records locks the store against other processes, so do it before deleting anything.
         let records = Store::open(&paths.records, &layout())
             .map_err(|error| StoreError::Open(Arc::new(error)))?;
 
@@ -54,7 +54,7 @@ impl ImageStore {
         };
         let stale = recovery.load(&records)?;
         if !stale.is_empty() {
-            // The numbers of these records may be reused, so their deletion must be durable first.
+            // Sync the deletion of the stale records now, because new layers and files may reuse their numbers.
             records.write_and_sync(stale)?;
         }
         recovery.sweep()?;
@@ -143,7 +143,8 @@ impl Recovery<'_> {
         Some(())
     }
 
-    /// Deletes layers and files without a record, and adopts the downloads so that pulls can resume them.
+    /// Deletes layers and files that have no record. Adds partial downloads to the index, so that pulls can resume
+    /// them.
     fn sweep(&mut self) -> Result<(), StoreError> {
         let layers = self.index.layers.values().map(|entry| entry.layer.number);
         let layers = layers.chain([RESERVED_LAYER]).map(|number| self.paths.layer(number));
@@ -169,7 +170,8 @@ impl Recovery<'_> {
     }
 }
 
-/// Returns `None` if `path` is certainly missing. A failing disk must not cause the deletion of records.
+/// Returns `None` only if `path` is known to be missing. An I/O error counts as "exists", so that a failing disk
+/// does not cause records to be deleted.
 fn require(path: &Path) -> Option<()> {
     path.try_exists().unwrap_or(true).then_some(())
 }

@@ -15,10 +15,11 @@ use crate::digest::Digest;
 use crate::image::ImageKey;
 use crate::reference::Reference;
 
-/// Time for which leftovers are kept, so that a restarted task can resume its pull.
+/// Time for which the blobs and layers of unfinished pulls are kept, so that a restarted task can resume its pull.
 const LEFTOVER_MICROS: u64 = 3600 * 1_000_000;
 
-/// Number of blobs, or of layers, beyond which all leftovers are removed. It bounds the index's memory.
+/// If the index has more blobs or more layers than this, all data of unfinished pulls is removed. This bounds the
+/// index's memory.
 const LEFTOVER_THRESHOLD: usize = 50_000;
 
 /// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's memory.
@@ -140,7 +141,7 @@ impl Removal<'_> {
         }
     }
 
-    /// Deletes the records, releases the index, and deletes the data.
+    /// Deletes the records, unlocks the index, and then deletes the files.
     pub(super) fn finish(self) -> Result<Pruned, StoreError> {
         let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
@@ -153,8 +154,9 @@ impl Removal<'_> {
     }
 }
 
-/// Renames the layers durably before it deletes their files, so that a record which survives a crash never describes
-/// half a layer. Syncing the records instead could wait forever on a full disk.
+/// Deletes layer directories. Renames them and syncs the renames first, so that a record that survives a crash
+/// never refers to a half-deleted layer. Syncing the deletion of the records instead could block forever on a full
+/// disk.
 fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
     if layers.is_empty() {
         return Ok(());

@@ -32,7 +32,7 @@ pub(super) struct Attributes {
 }
 
 impl Attributes {
-    /// The attributes of a directory that no layer describes.
+    /// Default attributes of a parent directory that has no entry in any layer.
     pub(super) const IMPLICIT_DIRECTORY: Attributes = Attributes {
         uid: 0,
         gid: 0,
@@ -66,7 +66,8 @@ impl Attributes {
         fchmod(&file, Mode::from_raw_mode(self.mode))?;
         for (name, value) in self.xattrs.iter().filter(|(name, _)| is_allowed(name)) {
             match fsetxattr(&file, &name[..], value, XattrFlags::empty()) {
-                // As in Docker, a file system without extended attributes does not make an image unusable.
+                // Ignore a file system that lacks extended attributes, as Docker does, so that the image stays
+                // usable.
                 Ok(()) | Err(Errno::NOTSUP) => {}
                 Err(errno) => return Err(errno),
             }
@@ -90,8 +91,8 @@ impl Attributes {
     }
 }
 
-/// Returns whether an image may set an extended attribute. All other attributes instruct the host: `trusted.overlay.*`
-/// redirects lookups, and `security.*` holds the labels of security modules.
+/// Returns whether an image may set an extended attribute. The other attributes would change the host's behaviour:
+/// `trusted.overlay.*` redirects overlayfs lookups, and `security.*` holds the labels of security modules.
 fn is_allowed(name: &[u8]) -> bool {
     matches!(name, b"security.capability" | b"system.posix_acl_access" | DEFAULT_ACL)
         || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")

@@ -20,10 +20,11 @@ pub(super) struct Root {
     file: File,
 }
 
-/// A directory that is open for changes. Changes update its modification time, so [`Directory::close`] restores that
-/// time. This needs no memory per directory, unlike setting all times at the end.
+/// An open directory in which entries are being created. Creating entries changes the directory's modification
+/// time, so [`Directory::close`] restores that time. Setting all times at the end instead would need memory for
+/// every directory.
 pub(super) struct Directory {
-    /// The canonical path.
+    /// The path relative to the layer's root, without links and `..`.
     pub(super) path: PathBuf,
     file: File,
     modified: Timespec,
@@ -34,12 +35,12 @@ impl Root {
         Ok(Root { location: location.to_owned(), file: File::open(location)? })
     }
 
-    /// Opens a canonical path.
+    /// Opens the directory at `path`, which must be relative to the layer's root and free of links and `..`.
     pub(super) fn directory(&self, path: &Path) -> Result<File, Errno> {
         path::open(&self.file, path, OFlags::RDONLY | OFlags::DIRECTORY).map(File::from)
     }
 
-    /// Opens a canonical path for changes.
+    /// Opens the directory at `path` in order to create entries in it. `path` must be free of links and `..`.
     pub(super) fn enter(&self, path: &Path) -> io::Result<Directory> {
         let file = self.directory(path)?;
         Ok(Directory { path: path.to_owned(), modified: modified(&file.metadata()?), file })
@@ -82,7 +83,8 @@ impl Root {
         }
         self.replace(parent, name, create)?;
         let directory = self.directory(&path)?;
-        // The replaced file or whiteout hid a lower directory of this name, which must stay hidden.
+        // The replaced file or whiteout was hiding any lower directory of this name. Make the new directory opaque,
+        // so that the lower directory stays hidden.
         set_opaque(&directory)?;
         Ok((directory, false))
     }

@@ -31,7 +31,7 @@ const EARLY_WRITEBACK_BYTES: u64 = 256 << 10;
 pub(super) struct LayerWriter<'a> {
     root: Root,
     lower: &'a [PathBuf],
-    /// The lower layers with this layer on top.
+    /// The merged view of the lower layers with this layer on top, as an overlay mount would show it.
     view: MergedView,
     /// The directory of the previous entry, which is usually the directory of the next entry too.
     current: Option<Directory>,
@@ -204,7 +204,8 @@ impl<'a> LayerWriter<'a> {
             file.set_len(size)?;
         }
         if size >= EARLY_WRITEBACK_BYTES {
-            // Linux starts to write the dirty pages and keeps them cached. This is only a hint.
+            // Start writeback early: on this advice Linux begins to write the dirty pages, but keeps them cached. A
+            // failure is harmless.
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
         self.set_attributes(&file, attributes, false)
@@ -272,7 +273,7 @@ fn inherited_attributes(view: &MergedView, directory: &Path) -> io::Result<Attri
     }
 }
 
-/// Writes one extent straight from the reader's buffer.
+/// Copies one extent (a range of a file that contains data) from the archive to `file`, without an extra buffer.
 fn copy(content: &mut impl BufRead, file: &File, extent: Extent) -> Result<(), Fault> {
     let mut offset = extent.offset;
     while offset < extent.end() {

@@ -17,7 +17,7 @@ pub(crate) struct MergedView {
 
 /// A file or directory that is visible in the view.
 pub(super) struct Node<'a> {
-    /// The canonical path.
+    /// The path relative to the root, without links and `..`.
     pub(super) path: PathBuf,
     pub(super) metadata: Metadata,
     /// The topmost layer that contains the node.
@@ -47,7 +47,7 @@ impl MergedView {
                 (Some(parent), Some(name)) if path.parent() == Some(&parent.path) => {
                     parent.child(name)?
                 }
-                // A link or `..` led elsewhere.
+                // After a link or `..`, the path is not a child of the previous node, so look it up from the root.
                 _ => self.lookup(path)?,
             };
             match &node {

@@ -11,7 +11,8 @@ use rustix::io::Errno;
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
-/// Maximum number of components. Removing a tree takes one file descriptor per level.
+/// Maximum number of components in a path. The depth is limited because removing a tree takes one file descriptor
+/// per level.
 const DEPTH_MAX: usize = 128;
 
 /// Longest path in bytes. With the path of the layer's directory, it must fit into `PATH_MAX`.

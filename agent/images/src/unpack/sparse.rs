@@ -11,7 +11,7 @@ use super::tar_reader::{BLOCK_BYTES, read_exact, skip};
 /// Maximum number of extents per file. Their map takes 4 MiB of memory.
 const EXTENTS_MAX: usize = 1 << 18;
 
-/// Longest line of a map in format 1.0: a 64-bit number and a newline.
+/// Maximum length of a line in the sparse map of PAX format 1.0: a 64-bit number and a newline.
 const LINE_BYTES_MAX: u64 = 21;
 
 const BAD_MAP: UnpackError =
@@ -40,7 +40,7 @@ impl Extent {
 /// The `GNU.sparse.*` records of a PAX header.
 #[derive(Default)]
 pub(super) struct PaxSparse {
-    /// The real name. The main header has a placeholder.
+    /// The real name of the sparse file. The main tar header contains only a placeholder.
     pub(super) name: Option<Vec<u8>>,
     size: Option<u64>,
     /// True for format 1.0, in which the map precedes the data.

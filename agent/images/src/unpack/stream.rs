@@ -11,10 +11,11 @@ use super::error::UnpackError;
 use super::tar_reader::skip;
 use crate::digest::{Digest, Hasher};
 
-/// Size of the pieces that pass between the threads. A piece fits into the processor's cache.
+/// Size of the chunks that the decompression thread sends to the unpacker. A chunk fits into the CPU cache.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Number of pieces by which decompression may run ahead, which evens out runs of small files.
+/// Number of chunks by which decompression may run ahead of the unpacker. This buffer keeps decompression busy
+/// while the unpacker writes many small files.
 const CHUNKS_AHEAD: usize = 16;
 
 /// The properties that a layer must have.
@@ -41,11 +42,13 @@ pub(crate) fn read_layer<T>(
             .map_err(UnpackError::Read)?;
         let hasher = Hasher::default();
         let mut archive = Archive { chunks, chunk: Vec::new(), position: 0, hasher, cancellation };
-        // The diff ID also covers the bytes after the last entry.
+        // Read to the end, because the diff ID (the digest of the uncompressed archive) also covers the bytes after
+        // the last entry.
         let consumed = consume(&mut archive).and_then(|value| skip(&mut archive).map(|()| value));
         let diff_id = archive.hasher.digest();
         drop(archive);
-        // A failure of the producer looks like a truncated archive to the consumer, so report it first.
+        // Report an error of the decompression thread first, because `consume` sees that error only as a truncated
+        // archive.
         producer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         let value = consumed?;
         check_digest(diff_id, expected.diff_id).map(|()| value)
@@ -74,7 +77,7 @@ fn decompress(
         }
         chunk.truncate(length);
         if chunks.send(chunk).is_err() {
-            // The consumer failed, and reports why.
+            // The unpacker has stopped reading because it failed. It reports its own error.
             return Ok(());
         }
     }

@@ -79,7 +79,7 @@ impl<R: BufRead> TarReader<R> {
                 EntryType::GNULongName => overrides.path = Some(self.long_name(&header)?),
                 EntryType::GNULongLink => overrides.link = Some(self.long_name(&header)?),
                 EntryType::XHeader => overrides.parse(&self.extension(&header)?)?,
-                // Container runtimes ignore global defaults.
+                // Skip global PAX headers, as other container runtimes do.
                 EntryType::XGlobalHeader => _ = self.extension(&header)?,
                 _ => return self.entry(&header, overrides).map(Some),
             }
@@ -104,7 +104,7 @@ impl<R: BufRead> TarReader<R> {
             _ => Err(BAD_NUMBER),
         };
         let kind = match header.entry_type() {
-            // The oldest format marks a directory with a slash.
+            // The oldest tar format stores a directory as a regular file whose name ends with a slash.
             EntryType::Regular if has_slash => Kind::Directory,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 self.file(header, &mut overrides)?
@@ -120,7 +120,7 @@ impl<R: BufRead> TarReader<R> {
         let fields = header.as_old();
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
             let id = id.map_or_else(|| number(field, value), Ok)?;
-            // The kernel reads the largest value as "leave the owner unchanged".
+            // Refuse `u32::MAX`, which chown(2) interprets as "leave the owner unchanged".
             let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
             id.ok_or_else(|| {
                 UnpackError::refused(&path, "has a uid or gid above the maximum of 4294967294")
@@ -166,7 +166,7 @@ impl<R: BufRead> TarReader<R> {
         if *block == [0; BLOCK_BYTES as usize] {
             return Ok(None);
         }
-        // The checksum counts its own field as spaces.
+        // The checksum is computed as if the checksum field contained spaces.
         let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
         let checksum = sum(block) - sum(&block[CHECKSUM_FIELD]) + sum(&[b' '; 8]);
         if header.cksum().ok() != Some(checksum) {

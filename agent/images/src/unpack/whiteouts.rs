@@ -22,7 +22,7 @@ pub(super) enum Marker<'a> {
     Opaque,
     /// Hides one name of the lower layers.
     Whiteout(&'a OsStr),
-    /// Names no file, like the bookkeeping files of AUFS.
+    /// The marker has no valid file name after `.wh.`, and is ignored.
     Meaningless,
 }
 
@@ -56,8 +56,8 @@ pub(super) fn set_opaque(directory: impl AsFd) -> Result<(), Errno> {
     fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())
 }
 
-/// Removes all whiteouts below a directory that became opaque. overlayfs lists a whiteout as a broken entry if its
-/// directory is not merged with a lower directory.
+/// Removes all whiteouts below a directory that became opaque. If a directory is not merged with a lower directory,
+/// overlayfs shows the whiteouts in it as broken entries.
 pub(super) fn remove_whiteouts(directory: &Path) -> io::Result<()> {
     let modified = fs::metadata(directory)?.modified()?;
     for entry in fs::read_dir(directory)? {

@@ -28,7 +28,7 @@ fn repositories(agent: &Agent) -> Vec<String> {
     agent.image_names().iter().map(repository).collect()
 }
 
-/// Bug 2.
+/// Bug 2 in `main.rs`: garbage collection must not remove the data of a running pull.
 #[tokio::test]
 async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     let (agent, registry) = (Agent::new(), Registry::start());
@@ -38,7 +38,8 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     let (reference, gate) =
         (registry.push("app", &source), registry.hold_back(&source.layer_digest(2)));
     let (image, ()) = tokio::join!(agent.pull(&reference), async {
-        // Layer 1 belongs to an unused image, layer 2 is new, and the last blob waits for the third.
+        // Wait until layer 1 (shared with an unused image) and the new layer 2 are stored. The fourth blob is then
+        // downloaded, but cannot be unpacked before the third, which the registry holds back.
         until(|| agent.stored("layers") == ["1", "2"] && registry.connections() == 1).await;
         assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
         gate.call_once(|| ());
@@ -50,7 +51,7 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     }
 }
 
-/// Bug 6.
+/// Bug 6 in `main.rs`: a restart must neither forget images nor let garbage collection remove an image in use.
 #[tokio::test]
 async fn leases_and_unused_images_survive_a_restart() {
     let mut agent = Agent::new();
@@ -155,7 +156,7 @@ async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
     assert_eq!(repositories(&agent), ["a", "d"]);
 }
 
-/// Bug 8.
+/// Bug 8 in `main.rs`: a full disk must not leave partial layers.
 #[tokio::test]
 async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
     let (disk, registry) = (Mount::ext4(64), Registry::start());
@@ -170,7 +171,7 @@ async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
     agent.load("fitting", &zeros("a", 30)).await.unwrap();
 }
 
-/// Bug 8.
+/// Bug 8 in `main.rs`: a full disk must not leave partial layers.
 #[tokio::test]
 async fn full_disk_removes_unused_images_and_tries_again() {
     let disk = Mount::ext4(64);

@@ -1,4 +1,4 @@
-//! Bug 10: an overlay of the unpacked layers must equal the tree that `umoci` unpacks.
+//! An overlay of the unpacked layers must equal the tree that `umoci` unpacks (bug 10 in `main.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

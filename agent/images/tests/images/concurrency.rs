@@ -1,4 +1,5 @@
-//! Shared pulls, turns and progress, and bug 3: pulls that hang.
+//! Shared pulls, the limit on pulls per owner, and progress reports. Concurrent pulls must not hang (bug 3 in
+//! `main.rs`).
 
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
@@ -78,7 +79,8 @@ async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
     let greedy = join_all(stalled.iter().map(|name| of("greedy", name)));
     let modest = async {
         until(|| registry.gets("stalled") == 4).await;
-        // The greedy owner asks for the same image first, and has no turn for it.
+        // The greedy owner asks for the same image first, but cannot start the pull, because all its permits are in
+        // use.
         let (first, second) = tokio::join!(biased; of("greedy", &wanted), of("modest", &wanted));
         first.and(second).unwrap();
     };

@@ -1,4 +1,4 @@
-//! Bug 9: no archive may read or change anything outside its layer.
+//! No archive may read or change anything outside its layer (bug 9 in `main.rs`).
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -133,7 +133,8 @@ proptest! {
         for (position, byte) in changes {
             archive[*position.get(&used)] = byte;
         }
-        // With correct checksums, the changes reach the code behind the first check.
+        // Correct the header checksums, so that the corrupted headers get past the checksum test and reach the
+        // unpacker.
         for block in archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
             let mut header = tar::Header::from_byte_slice(block).clone();
             header.set_cksum();

@@ -18,7 +18,8 @@ use crate::support::mount::Mount;
 use crate::support::registry::Registry;
 use crate::support::{Agent, Random, config, request};
 
-/// The child's step, store directory and reference, one per line.
+/// Environment variable that gives the child the step at which to die, the store directory and the image reference,
+/// one per line.
 const CHILD: &str = "MEZZO_TEST_CRASH";
 
 /// Kills the process when the number of remaining steps reaches zero.
@@ -107,7 +108,7 @@ async fn kill_at_any_step_leaves_no_partial_layer_and_keeps_the_lease() {
     assert_eq!(crash_at_every_step(directory.path(), || ()).await, 1);
 }
 
-/// Bug 1.
+/// Bug 1 in `main.rs`: a layer must not have empty files after a power loss.
 #[tokio::test]
 async fn power_loss_at_any_step_leaves_no_empty_files() {
     act_as_child().await;

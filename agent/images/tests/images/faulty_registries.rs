@@ -1,4 +1,5 @@
-//! Registries that stall, lie, redirect or disappear, and bug 7: long pulls.
+//! Registries that stall, send wrong content, redirect or disappear. Long pulls must be resumable and cancellable
+//! (bug 7 in `main.rs`).
 
 use std::fs;
 use std::path::PathBuf;

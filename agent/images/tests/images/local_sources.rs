@@ -91,7 +91,7 @@ async fn default_registry_may_be_a_directory_of_archives() {
     assert_fails(agent.pull("missing").await, "missing:latest.tar on the agent");
 }
 
-/// Bug 9.
+/// Bug 9 in `main.rs`: an image must not read other files of the host.
 #[tokio::test]
 async fn reads_nothing_outside_the_allowed_directories() {
     let (agent, other) = (Agent::new(), Agent::new());

@@ -1,4 +1,4 @@
-//! Authentication, and bug 5: credentials must reach the registry and no other host.
+//! Authentication. Credentials must reach the registry and no other host (bug 5 in `main.rs`).
 
 use std::env;
 use std::fs::{self, Permissions};
@@ -98,7 +98,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     agent.pull(&reference).await.unwrap();
     assert_eq!(storage.gets("/foreign"), 0);
 
-    // The target of a redirect must not obtain them with a challenge either.
+    // The target of a redirect must not obtain the credentials by sending an authentication challenge either.
     agent.images.prune(&[]).unwrap();
     let realm = format!("Bearer realm=\"http://{}/token\"", storage.host());
     storage.filter(move |_, _| challenge(&realm));

@@ -1,4 +1,4 @@
-//! Images, registries, disks and an agent's side of the interface.
+//! Test helpers: images, registries, disks, and a stand-in for the agent that uses the crate.
 
 pub mod archive;
 pub mod docker_registry;

@@ -51,7 +51,7 @@ fn metadata(path: impl AsRef<Path>) -> fs::Metadata {
     fs::symlink_metadata(path).unwrap()
 }
 
-/// Bug 10.
+/// Bug 10 in `main.rs`: whiteouts must be unpacked correctly.
 #[test]
 fn whiteouts_hide_only_files_of_lower_layers() {
     let marker = |path| file(path, "");
@@ -74,7 +74,7 @@ fn whiteouts_hide_only_files_of_lower_layers() {
     }
 }
 
-/// Bug 10.
+/// Bug 10 in `main.rs`: parent directories must be unpacked correctly.
 #[test]
 fn omitted_parents_keep_the_attributes_of_lower_layers() {
     let tmp = directory("tmp").mode(0o1777).owner(5, 6).xattr("user.a", "b");
@@ -90,7 +90,7 @@ fn omitted_parents_keep_the_attributes_of_lower_layers() {
     assert_eq!(metadata(stack.top("")).mode(), 0o40711);
 }
 
-/// Bug 10.
+/// Bug 10 in `main.rs`: hard links must be unpacked correctly.
 #[test]
 fn hard_link_to_a_lower_layer_copies_its_target() {
     let program = file("bin/a", "code").mode(0o4755).owner(5, 6);
@@ -138,7 +138,7 @@ fn files_do_not_inherit_the_default_acl_of_their_directory() {
     assert_eq!((xattrs(&stack.top("d")).len(), xattrs(&stack.top("d/f")).len()), (1, 0));
 }
 
-/// Bug 9.
+/// Bug 9 in `main.rs`: a layer must not affect anything outside its root.
 #[test]
 fn drops_attributes_that_instruct_the_host() {
     let hostile = |entry: Entry| {
@@ -169,7 +169,7 @@ fn unpacks_sparse_files_in_all_formats_of_gnu_tar() {
     let source = TempDir::new().unwrap();
     let name = "n".repeat(120);
     let sparse = File::create(source.path().join(&name)).unwrap();
-    // The old format needs continuation blocks for this many extents.
+    // With this many extents, the old GNU sparse format needs continuation blocks.
     for extent in 1..40 {
         sparse.write_all_at(&[extent; 100], u64::from(extent) << 16).unwrap();
     }

@@ -38,7 +38,7 @@ async fn resolves_users_and_groups_through_the_merged_layers() {
     }
 }
 
-/// Bug 9.
+/// Bug 9 in `main.rs`: an image must not read files of the host.
 #[tokio::test]
 async fn reads_no_users_from_the_host_or_from_a_pipe() {
     let agent = Agent::new();

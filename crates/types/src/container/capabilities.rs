@@ -1,4 +1,4 @@
-//! Linux capabilities of a container. A set has bit N for capability N.
+//! Linux capabilities of a container. A capability set is a `u64` in which bit N stands for capability number N.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::capability_info::Capability;
@@ -24,8 +24,8 @@ pub struct CapabilityRequest {
 impl CapabilityRequest {
     /// Returns the bounding set of the container, given the agent's `default` set.
     ///
-    /// As in Mesos, the effective set is also the bounding set unless that is given. As in Docker, a capability that is
-    /// both dropped and added by name is kept.
+    /// As in Mesos, a request without a bounding set uses its effective set as the bounding set. As in Docker, a
+    /// capability that is both dropped and added by name is kept.
     pub fn bounding_set(&self, default: u64) -> u64 {
         let base = self.bounding.or(self.effective).unwrap_or(default);
         match self.added {

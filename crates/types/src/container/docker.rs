@@ -112,7 +112,7 @@ impl ContainerRequest {
                      remove the parameter",
                 );
             }
-            // The value may be a secret.
+            // Quote only the parameter's name in the error, because its value may be a secret.
             _ => {
                 let rule = "it is not supported; docs/images.md lists the supported parameters";
                 return Err(ContainerError::with_value("the Docker parameter", key, rule));
@@ -128,7 +128,7 @@ impl ContainerRequest {
             }
             ("seccomp", "unconfined") => self.seccomp = SeccompRequest::Unconfined,
             ("seccomp", name) => self.seccomp = SeccompRequest::Profile(name.to_owned()),
-            // Mezzo applies neither AppArmor profiles nor SELinux labels.
+            // Accept options that turn AppArmor or SELinux off, because Mezzo applies neither.
             ("apparmor", "unconfined") | ("label", "disable") => {}
             _ => return Err("use no-new-privileges, seccomp=PROFILE or seccomp=unconfined"),
         }
@@ -139,7 +139,7 @@ impl ContainerRequest {
 const ONLY_LOCAL: &str = "only the volume driver 'local' is supported";
 const SIZE: &str = "use a positive size in bytes, or with the suffix k, m or g";
 
-/// An option without a value is true.
+/// Parses the value of a boolean option. An empty value means true.
 fn parse_boolean(text: &str) -> Option<bool> {
     match text {
         "" | "true" | "1" => Some(true),
@@ -197,7 +197,7 @@ fn parse_tmpfs(
     for option in options.split(',') {
         match option.strip_prefix("size=") {
             Some(size) => bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE))?),
-            // These options describe every tmpfs volume.
+            // Accept options that match how Mezzo mounts every tmpfs volume anyway.
             None if matches!(option, "" | "rw" | "exec" | "nosuid" | "nodev" | "mode=1777") => {}
             None => return Err(invalid("use TARGET or TARGET:size=SIZE")),
         }

@@ -15,7 +15,7 @@ pub struct Rlimit {
 }
 
 impl Rlimit {
-    /// As in Mesos, a limit without values is unlimited.
+    /// Converts an `RLimit` message. As in Mesos, a limit without values is unlimited.
     pub(super) fn parse(limit: &RLimit) -> Result<Self, ContainerError> {
         let kind = limit.r#type();
         let invalid = |rule| {

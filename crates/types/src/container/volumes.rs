@@ -64,7 +64,8 @@ impl VolumeRequest {
             (Some(path), None, None) => VolumeSource::path(path)?,
             (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
             (None, None, Some(source)) => VolumeSource::parse(source, invalid)?,
-            // Mesos' Docker containerizer creates an anonymous volume.
+            // For a volume without a source, Mesos' Docker containerizer creates an anonymous volume. Use a
+            // directory in the sandbox instead.
             (None, None, None) => {
                 VolumeSource::path(&format!(".volumes/{}", target.trim_start_matches('/')))?
             }
@@ -81,7 +82,7 @@ impl VolumeSource {
         Ok(if path.starts_with('/') { Self::HostPath(path) } else { Self::SandboxPath(path) })
     }
 
-    /// Accepts the names that Docker accepts.
+    /// Returns a named volume. The rules for the name are the same as in Docker.
     pub(super) fn named(name: &str) -> Result<Self, ContainerError> {
         let is_valid = name.len() <= NAME_BYTES_MAX
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -171,7 +172,8 @@ impl ContainerRequest {
         Err(ContainerError::with_value("the volume at", &volume.target, rule))
     }
 
-    /// Without an image, an absolute path would cover files of the host that privileged programs trust.
+    /// Refuses absolute container paths in a container without an image. Such a mount would hide files of the host
+    /// that privileged programs trust.
     pub(super) fn check_volume_paths(&self) -> Result<(), ContainerError> {
         let absolute = self.volumes.iter().find(|volume| volume.target.starts_with('/'));
         match absolute.filter(|_| self.image.is_none()) {

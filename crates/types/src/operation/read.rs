@@ -53,7 +53,8 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
         if !is_dynamic(resource) {
             return Err(Fault::NotDynamic { field, resource: resource.to_string() });
         }
-        // The path of a volume's data depends on its role, so the role cannot change.
+        // Refuse to reserve a persistent volume. The path of its data depends on its role, so the role cannot
+        // change.
         if resource.persistence_id().is_some() {
             return Err(Fault::ReservesVolume(resource.to_string()));
         }

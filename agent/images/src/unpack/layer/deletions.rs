@@ -1,4 +1,5 @@
-//! Applies whiteouts. They hide files of lower layers only, wherever they appear in the archive.
+//! Applies whiteouts, the archive entries that delete files of lower layers. A whiteout never hides a file of its
+//! own layer, wherever it appears in the archive.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -12,7 +13,8 @@ use crate::unpack::error::Fault;
 use crate::unpack::whiteouts::{Marker, create_whiteout, is_opaque, remove_whiteouts, set_opaque};
 
 impl LayerWriter<'_> {
-    /// Applies a marker in the directory `parent`. A marker that hides nothing leaves no trace.
+    /// Applies a whiteout or an opaque marker in the directory `parent`. Writes nothing if there is nothing to
+    /// hide.
     pub(super) fn delete(&mut self, parent: &Path, marker: Marker<'_>) -> Result<(), Fault> {
         let Some(parent) = self.view.resolve(parent)?.filter(|node| node.metadata.is_dir()) else {
             return Ok(());
@@ -32,7 +34,8 @@ impl LayerWriter<'_> {
         Ok(())
     }
 
-    /// Hides each name in the lower roots, because overlayfs ignores the opaque attribute of a layer's root.
+    /// If the archive marked the root directory as opaque, creates a whiteout for each name in the root of the
+    /// lower layers. overlayfs ignores the opaque attribute on a layer's root.
     pub(super) fn finish_opaque_root(&mut self) -> Result<(), Fault> {
         if !self.has_opaque_root {
             return Ok(());
@@ -49,7 +52,8 @@ impl LayerWriter<'_> {
     fn hide(&mut self, parent: &Directory, name: &OsStr) -> Result<(), Fault> {
         match create_whiteout(parent, name) {
             Ok(()) => self.has_whiteouts = true,
-            // A file of this layer already hides the lower file, but a directory would be merged with it.
+            // This layer has an entry of the same name. A file hides the lower entry by itself, but a directory
+            // would be merged with a lower directory, so make the directory opaque.
             Err(Errno::EXIST) => {
                 let path = parent.path.join(name);
                 if fs::symlink_metadata(self.root.location.join(&path))?.is_dir() {

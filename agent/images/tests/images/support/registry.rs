@@ -60,7 +60,8 @@ impl Registry {
         self.state.write().unwrap().filter = Some(Arc::new(filter));
     }
 
-    /// Delays the responses for targets that contain `part`, until the returned gate is called.
+    /// Delays the responses for targets that contain `part`, until the test calls `call_once` on the returned
+    /// value.
     pub fn hold_back(&self, part: &str) -> Arc<Once> {
         let (gate, part) = (Arc::new(Once::new()), part.to_owned());
         let shared = gate.clone();
