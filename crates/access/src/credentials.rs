@@ -294,7 +294,10 @@ mod tests {
         let shown = Credential::new("b", "right");
         assert_eq!(credentials.confirm(&shown, None).await, Ok(()));
         let checked = checked.load(Ordering::Relaxed);
-        assert!(checked <= WAITING_MAX + THREADS_MAX, "{checked} guesses went before");
+        assert!(
+            checked <= WAITING_MAX + THREADS_MAX,
+            "{checked} guesses were checked before the login"
+        );
     }
 
     #[test]

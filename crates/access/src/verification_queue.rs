@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn guesses_at_one_principal_delay_others_by_one_check() {
+    fn wrong_secrets_delay_other_principals_by_one_check() {
         let mut guesses = VerificationQueue::default();
         for number in 0..300 {
             guesses.push(Some("a"), &number.to_string(), NEAR, ());
@@ -126,18 +126,22 @@ mod tests {
         guesses.push(Some("b"), "of b", NEAR, ());
         guesses.push(Some("c"), "of c", NEAR, ());
         assert_eq!(taken(&mut guesses, 4), ["0", "of b", "of c", "1"]);
-        assert_eq!(taken(&mut guesses, 300).len(), WAITING_MAX - 2, "the others were refused");
+        assert_eq!(
+            taken(&mut guesses, 300).len(),
+            WAITING_MAX - 2,
+            "the other secrets were evicted"
+        );
     }
 
     #[test]
-    fn guesses_do_not_lock_out_the_same_principal_elsewhere() {
+    fn wrong_secrets_do_not_lock_out_other_networks() {
         let mut guesses = VerificationQueue::default();
         for number in 0..300 {
             // A local process can choose among many addresses.
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
             guesses.push(Some("a"), &number.to_string(), Some(address.into()), ());
         }
-        let refused = guesses.push(Some("a"), "right", FAR, ()).expect("one too many");
+        let refused = guesses.push(Some("a"), "right", FAR, ()).expect("the queue overflows");
         assert_eq!(refused.secret, (WAITING_MAX - 1).to_string());
         assert_eq!(taken(&mut guesses, 3), ["0", "right", "1"]);
     }
@@ -148,7 +152,7 @@ mod tests {
         for caller in 0..1000 {
             assert!(guesses.push(Some("agent"), "right", FAR, caller).is_none());
         }
-        let (principal, guess) = guesses.pop().expect("one waits");
+        let (principal, guess) = guesses.pop().expect("a secret is queued");
         assert_eq!((principal.as_deref(), guess.callers.len()), (Some("agent"), 1000));
         assert!(guesses.pop().is_none());
     }

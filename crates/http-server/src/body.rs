@@ -247,11 +247,13 @@ mod tests {
         assert!(
             futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending()
         );
-        let other = read(Body::from(vec![b'y'; 200_000])).await.expect("gets the memory");
+        let other = read(Body::from(vec![b'y'; 200_000]))
+            .await
+            .expect("the new request gets the stalled body's memory");
         let error = first.await.expect_err("it has waited longest");
         assert_eq!(error.status(), StatusCode::REQUEST_TIMEOUT, "{error}");
         assert!(error.to_string().contains("stalled after 200000 bytes"), "{error}");
-        assert!(futures::poll!(&mut second).is_pending(), "there is room enough");
+        assert!(futures::poll!(&mut second).is_pending(), "the budget has enough memory");
         drop(other);
     }
 

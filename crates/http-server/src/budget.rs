@@ -112,12 +112,12 @@ mod tests {
         let error = budget.charge(700_000).expect_err("no room");
         assert!(error.to_string().contains("1048576 bytes"), "{error}");
         let mut free = budget.charge(FREE_BYTES).expect("free");
-        free.grow(&budget, FREE_BYTES + 1).await.expect("room for a small one");
+        free.grow(&budget, FREE_BYTES + 1).await.expect("a small charge fits");
         free.grow(&budget, 1_000_000).await.expect_err("no room for a large one");
         drop(first);
         free.grow(&budget, 500_000).await.expect("room");
         drop(free);
-        budget.charge(1024 * 1024).expect("all of it");
+        budget.charge(1024 * 1024).expect("the whole budget is free");
         budget.charge(usize::MAX).expect_err("more than there is");
     }
 }

@@ -200,15 +200,15 @@ mod tests {
         // `a` is busy, and `b` became idle after `c`.
         let busy = a.request();
         drop(b.request());
-        let d = limiter.admit().expect("in the place of c");
+        let d = limiter.admit().expect("admitted by evicting c");
         assert_eq!([&a, &b, &c].map(|one| told(one)), [false, false, true]);
         drop(c);
         assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 0));
         let others = [b.request(), d.request()];
-        assert!(limiter.admit().is_none(), "all have requests");
+        assert!(limiter.admit().is_none(), "no connection is idle, so none can be evicted");
         assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 1));
         drop(busy);
-        let e = limiter.admit().expect("in the place of a");
+        let e = limiter.admit().expect("admitted by evicting a");
         assert!(told(&a));
         drop((others, a, b, d, e));
         assert_eq!(limiter.open(), 0);
@@ -242,14 +242,15 @@ mod tests {
         authenticate(&streaming);
         let [request, endless, stream] = requests;
         drop(request);
-        let newcomer = limiter.admit().expect("in the place of the stranger");
+        let newcomer =
+            limiter.admit().expect("admitted by evicting the unauthenticated connection");
         let all = [&idle, &stranger, &streaming, &newcomer];
         assert_eq!(all.map(|one| told(one)), [false, true, false, false]);
         assert!(stranger.may_leave() && !streaming.may_leave());
         drop((endless, stranger));
         authenticate(&newcomer);
         let busy = newcomer.request();
-        let last = limiter.admit().expect("in the place of the idle one");
+        let last = limiter.admit().expect("admitted by evicting the idle connection");
         assert!(told(&idle) && idle.may_leave());
         drop((stream, busy, idle, streaming, newcomer, last));
         assert_eq!(limiter.open(), 0);

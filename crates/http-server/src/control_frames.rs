@@ -178,7 +178,7 @@ mod tests {
 
     /// Regression test: a framework with 1200 concurrent calls lost its connection.
     #[test]
-    fn many_calls_of_grpc_may_begin_at_once() {
+    fn allows_many_concurrent_grpc_calls() {
         let now = Instant::now();
         let mut frames = connection(now);
         let call = [frame(HEADERS, 50), frame(WINDOW_UPDATE, 4), frame(DATA, 8)].concat();

@@ -156,10 +156,10 @@ mod tests {
         let first = begin(&one).await;
         assert!(first.is_some() && begin(&other).await.is_some());
         let second = tokio::time::timeout(Duration::from_millis(50), begin(&one));
-        assert!(second.await.is_err(), "the first one still works");
+        assert!(second.await.is_err(), "the first request is still running");
         drop(first);
         assert!(begin(&one).await.is_some());
-        assert!(wait_for_turn().await.is_none(), "outside of requests there are no turns");
+        assert!(wait_for_turn().await.is_none(), "work outside a request needs no permit");
     }
 
     /// Regression test: 36 connections of one principal blocked all other clients for 20 seconds.
@@ -175,7 +175,7 @@ mod tests {
         };
         let mut held = Vec::new();
         for _ in 0..part_of_processors(4) {
-            held.push(begin("greedy").await.expect("a free place"));
+            held.push(begin("greedy").await.expect("a slot is free"));
         }
         assert!(begin("greedy").await.is_err());
         assert!(begin("modest").await.is_ok());

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_arrive_in_order_and_the_length_is_known() {
+    async fn sends_chunks_in_order_with_a_known_length() {
         let (leases, budget) = (Leases::new(0), Budget::new(1 << 20));
         let body = leases.body(parts(5), &budget).unwrap();
         assert_eq!(HttpBody::size_hint(&body).exact(), Some(5000));

@@ -261,17 +261,26 @@ mod tests {
         let [polite, greedy, single] = [(); 3].map(|()| unread.connection());
         let kept = [polite.piece(bytes(1000), true), polite.piece(bytes(1000), true)];
         let large = single.piece(bytes(100 * FREE_BYTES), true);
-        assert!(!is_closed(&single) && !is_closed(&polite), "one answer may be large");
+        assert!(
+            !is_closed(&single) && !is_closed(&polite),
+            "a single response may exceed the limit"
+        );
         let crowd = [(); 60].map(|()| unread.connection());
         let small = crowd.each_ref().map(|one| one.piece(bytes(10_000), true));
-        assert!(!is_closed(&single) && crowd.iter().any(|one| is_closed(one)), "many may not");
+        assert!(
+            !is_closed(&single) && crowd.iter().any(|one| is_closed(one)),
+            "many responses together may not exceed the limit"
+        );
         drop((large, small, crowd));
         let piece = || greedy.piece(bytes(5000), true);
         let pieces = Vec::from_iter((0..60).map(|_| piece()));
         assert!(is_closed(&greedy) && !is_closed(&polite) && !is_closed(&single));
         let answers = [(); 4].map(|()| unread.connection());
         let large = answers.each_ref().map(|answer| answer.piece(bytes(FREE_BYTES), true));
-        assert!(answers.iter().any(|answer| is_closed(answer)), "many may not");
+        assert!(
+            answers.iter().any(|answer| is_closed(answer)),
+            "many responses together may not exceed the limit"
+        );
         drop((pieces, large, kept, answers));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
         drop((polite, greedy, single));
@@ -280,7 +289,7 @@ mod tests {
 
     /// Regression test: 900 unread list responses took 2 GB on a master.
     #[test]
-    fn counts_answers_that_were_not_given_to_the_connection() {
+    fn counts_responses_not_yet_passed_to_the_connection() {
         let unread = Unread::new(FREE_BYTES);
         let [greedy, single] = [(); 2].map(|()| unread.connection());
         let of = |connection: &Arc<ConnectionMemory>| {
@@ -289,7 +298,7 @@ mod tests {
             AnswerMemory::count(&extensions, FREE_BYTES / 8)
         };
         let large = single.piece(bytes(2 * FREE_BYTES), true);
-        assert!(!is_closed(&single), "one answer may be large");
+        assert!(!is_closed(&single), "a single response may exceed the limit");
         let lists = Vec::from_iter((0..10).map(|_| of(&greedy)));
         assert!(is_closed(&greedy) && !is_closed(&single));
         drop((large, lists));

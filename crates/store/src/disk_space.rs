@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_takes_blocks_and_gives_them_back() {
+    fn reserve_file_allocates_and_frees_disk_blocks() {
         let dir = tempfile::TempDir::new().expect("a directory");
         allocate(&dir.path().join(RESERVE_NAME), 3 * MIB).expect("allocates");
         let found = fs::metadata(dir.path().join(RESERVE_NAME)).expect("exists");

@@ -89,7 +89,7 @@ mod tests {
         assert!(held.push(Batch::new().put("f", "first", "x"), Notice::Nobody).is_ok());
         assert!(held.push(large(), Notice::Nobody).is_ok());
         assert!(held.push(large(), Notice::Nobody).is_err());
-        let (first, notice) = held.pop().expect("there are two");
+        let (first, notice) = held.pop().expect("two batches are queued");
         assert_eq!(first, Batch::new().put("f", "first", "x"));
         held.unpop(first, notice);
         assert_eq!(held.len(), 2);
@@ -98,7 +98,10 @@ mod tests {
         held.pop();
         assert!(held.is_empty() && held.bytes == 0);
         let larger = Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX + 1]);
-        assert!(held.push(larger, Notice::Nobody).is_ok(), "alone it may be of any size");
+        assert!(
+            held.push(larger, Notice::Nobody).is_ok(),
+            "an empty queue accepts a batch of any size"
+        );
         assert!(held.push(Batch::new().put("f", "k", "x"), Notice::Nobody).is_err());
     }
 }

@@ -108,14 +108,14 @@ mod tests {
         assert!(!latency.should_warn(at(zero, 0.9)));
         assert_eq!(latency.slowness(at(zero, 3.0)), Some((Duration::from_secs(3), true)));
         assert!(latency.should_warn(at(zero, 3.0)));
-        assert!(!latency.should_warn(at(zero, 4.0)), "said lately");
-        assert!(!latency.end(zero, at(zero, 5.0)), "it was slow to its end");
+        assert!(!latency.should_warn(at(zero, 4.0)), "a warning was logged recently");
+        assert!(!latency.end(zero, at(zero, 5.0)), "a slow sync is no recovery");
         assert_eq!(latency.slowness(at(zero, 6.0)), Some((Duration::from_secs(5), false)));
         latency.begin(at(zero, 6.0));
-        assert!(latency.end(at(zero, 6.0), at(zero, 6.1)), "it has recovered");
+        assert!(latency.end(at(zero, 6.0), at(zero, 6.1)), "the disk has recovered");
         assert_eq!(latency.slowness(at(zero, 6.1)), None);
         latency.begin(at(zero, 7.0));
-        assert!(!latency.end(at(zero, 7.0), at(zero, 7.1)), "said once");
+        assert!(!latency.end(at(zero, 7.0), at(zero, 7.1)), "the recovery is logged only once");
     }
 
     #[test]

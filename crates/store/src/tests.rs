@@ -207,7 +207,7 @@ fn unsynced_writes_are_flushed_once_and_soon() {
     }
     let deadline = Instant::now() + Duration::from_secs(30);
     while store.counts().syncs == 0 {
-        assert!(Instant::now() < deadline, "no flush came");
+        assert!(Instant::now() < deadline, "the writes were never synced");
         std::thread::yield_now();
     }
     // On a slow machine the writes span several flush intervals, but never need one sync each.
@@ -451,7 +451,10 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             match Store::open(turned.path(), &layout()) {
                 Ok(store) => {
                     // The store may open only if no later sync marker says that the damaged record was synced.
-                    assert!(!synced || number + 2 >= ends[1..].len(), "{number} was relied on");
+                    assert!(
+                        !synced || number + 2 >= ends[1..].len(),
+                        "synced record {number} was lost silently"
+                    );
                     assert_eq!(store.scan(NUMBERS, "").count(), number);
                 }
                 Err(error) => {

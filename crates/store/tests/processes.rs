@@ -77,7 +77,7 @@ mod child {
             let tell = tell.clone();
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
             let told = move |outcome: Result<(), WriteError>| {
-                outcome.expect("is written in the end");
+                outcome.expect("the write succeeds eventually");
                 tell.send(number).expect("the test listens");
             };
             if store.write_or_hold(batch, told).expect("never fails") == Progress::Held {
@@ -114,7 +114,7 @@ mod child {
         ticket.wait().expect("is written, without a restart");
         unsynced.wait().expect("is written, too");
         assert_eq!(told.recv(), Ok(held));
-        store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("as ever");
+        store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
         store.check_disk_space().expect("there is room again");
         let dir = store.dir().to_owned();
@@ -122,7 +122,11 @@ mod child {
         let store = Store::open(dir, &layout()).expect("opens again");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
-        assert_eq!(found, (0..=held + 1).collect::<Vec<_>>(), "all, whole, in order");
+        assert_eq!(
+            found,
+            (0..=held + 1).collect::<Vec<_>>(),
+            "all batches are present, complete and in order"
+        );
         say("done");
     }
 
@@ -154,10 +158,10 @@ mod child {
         say(store.check_disk_space().expect_err("used up"));
         fs::remove_file(&filler).expect("removes");
         for _ in 0..2 {
-            let outcome = told.recv().expect("is told");
+            let outcome = told.recv().expect("the writer is notified");
             assert!(matches!(outcome, Err(WriteError::Refusing { .. })), "{outcome:?}");
         }
-        say(store.failure().expect("must be opened anew"));
+        say(store.failure().expect("the store must be reopened"));
         let dir = store.dir().to_owned();
         drop(store);
         let store = Store::open(dir, &layout()).expect("opens again");
@@ -165,9 +169,9 @@ mod child {
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
         // The first held batch may have reached the log in full.
         assert!(found.len() as u64 == held || found.len() as u64 == held + 1, "{found:?}");
-        assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no hole");
+        assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
-        store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("as ever");
+        store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         store.check_disk_space().expect("there is room again");
         say("done");
     }
@@ -194,11 +198,11 @@ mod child {
             .scan(PLAIN, [])
             .map(|item| {
                 let item = item.expect("reads");
-                assert_eq!(*item.1, [7; 1 << 14], "no half");
+                assert_eq!(*item.1, [7; 1 << 14], "no batch is incomplete");
                 number_of(&item)
             })
             .collect();
-        assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no hole");
+        assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         say(found.len());
     }
 
@@ -216,7 +220,7 @@ mod child {
                 std::thread::sleep(std::time::Duration::from_millis(5));
                 written.err()
             })
-            .expect("is noticed");
+            .expect("the store detects the missing directory");
         say(error);
     }
 
@@ -290,8 +294,13 @@ fn acknowledged_writes_survive_kill_9() {
     for round in 0..3_u64 {
         let mut other = Other::start("writes_until_killed", dir.path(), None);
         for _ in 0..=(round * 40) {
-            acknowledged = acknowledged
-                .max(Some(other.next().expect("goes on").parse::<u64>().expect("a number")));
+            acknowledged = acknowledged.max(Some(
+                other
+                    .next()
+                    .expect("the child continues to write")
+                    .parse::<u64>()
+                    .expect("a number"),
+            ));
         }
         other.child.kill().expect("SIGKILL");
         // Include acknowledgements that the child printed just before it died.
@@ -351,9 +360,9 @@ fn mountable() -> (TempDir, PathBuf, PathBuf) {
 fn writes_wait_for_space_on_full_disk() {
     let (_dir, mounted, store) = mountable();
     let mut other = Other::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
-    let low = other.next().expect("fills it");
+    let low = other.next().expect("the child fills the file system");
     assert!(low.contains("are reserved for running work: new work is rejected"), "{low}");
-    let full = other.next().expect("writes on");
+    let full = other.next().expect("the child continues to write");
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
     assert_eq!(other.next().as_deref(), Some("done"));
     assert!(other.child.wait().expect("ends").success());
@@ -372,7 +381,7 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
         "mount -o loop '{image}' '{at}'; btrfs quota enable '{at}'; btrfs qgroup limit 48M '{at}'"
     );
     let mut other = Other::start("outlives_a_used_up_quota", &store, Some(&setup));
-    let used = other.next().expect("fills it");
+    let used = other.next().expect("the child fills the file system");
     assert!(used.contains("the disk quota of ") && used.contains("is used up: new work"), "{used}");
     let reopen = other.next().expect("waits");
     assert!(reopen.contains("was used up and has free space again"), "{reopen}");
@@ -385,7 +394,8 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     let (_dir, mounted, store) = mountable();
     let mount = ext4(&mounted);
     let mut other = Other::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
-    let logged: usize = other.next().expect("fills it").parse().expect("a number");
+    let logged: usize =
+        other.next().expect("the child fills the file system").parse().expect("a number");
     drop(other);
     let mut other = Other::start("opens_on_a_full_disk", &store, Some(&mount));
     let full = other.next().expect("tries");

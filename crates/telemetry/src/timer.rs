@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_measurement_ends_when_dropped() {
+    fn dropping_a_timing_records_its_duration() {
         let timer = Timer::new();
         drop(timer.start());
         assert_eq!(timer.latest().len(), 1);

@@ -114,7 +114,7 @@ mod tests {
         let first = control.apply(1, None);
         let second = control.apply(2, None);
         control.apply(0, Some(first));
-        assert_eq!(control.level(), 2, "the first order is over, the second is not");
+        assert_eq!(control.level(), 2, "the first request has expired, but the second has not");
         control.apply(0, Some(second));
         assert_eq!(control.level(), 0);
     }

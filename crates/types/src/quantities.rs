@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn absent_is_zero_and_zero_is_absent() {
+    fn missing_name_equals_zero_amount() {
         let one = Quantities::from_iter([(ResourceName::CPUS, Scalar::ONE)]);
         let mut sum = one.clone();
         sum.add(&ResourceName::MEM, Scalar::from_units(64));

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn ancestors_are_whole_components() {
+    fn ancestor_role_must_match_whole_components() {
         assert!(is_strict_subrole("a/b", "a"));
         assert!(is_strict_subrole("a/b/c", "a"));
         assert!(!is_strict_subrole("ab", "a"));

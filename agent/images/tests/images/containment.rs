@@ -99,7 +99,7 @@ fn layer() -> impl Strategy<Value = Vec<Recipe>> {
 }
 
 #[test]
-fn links_to_the_outside_lead_into_the_layer() {
+fn links_to_host_paths_resolve_inside_the_layer() {
     for target in ["..", "../outside", OUTSIDE, "OUTSIDE/secret"] {
         for path in ["a", "a/secret", "a/outside/secret"] {
             for kind in 0..7 {

@@ -140,7 +140,7 @@ fn files_do_not_inherit_the_default_acl_of_their_directory() {
 
 /// Bug 9 in `main.rs`: a layer must not affect anything outside its root.
 #[test]
-fn drops_attributes_that_instruct_the_host() {
+fn drops_xattrs_that_affect_the_host() {
     let hostile = |entry: Entry| {
         let names =
             ["trusted.overlay.redirect", "trusted.overlay.metacopy", "trusted.overlay.opaque"];

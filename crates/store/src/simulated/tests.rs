@@ -55,7 +55,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn both_engines_answer_alike(
+    fn simulated_disk_and_rocksdb_return_the_same_results(
         batches in prop::collection::vec((0..6, batch()), 1..60),
         (from, to) in (key(), key()),
     ) {

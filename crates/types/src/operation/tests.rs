@@ -355,7 +355,7 @@ proptest! {
 
     /// Applies the opposite operation: UNRESERVE undoes RESERVE, and DESTROY undoes CREATE.
     #[test]
-    fn opposites_cancel((agent, operation) in possible()) {
+    fn opposite_operation_restores_the_resources((agent, operation) in possible()) {
         let opposite = match &operation {
             ResourceOperation::Reserve { resources, .. } => {
                 ResourceOperation::Unreserve { resources: resources.clone() }

@@ -193,7 +193,7 @@ fn long_text_is_cut() {
 }
 
 #[test]
-fn amounts_by_name() {
+fn sums_amounts_by_resource_name() {
     let all = parse("cpus:1;cpus(web):0.5;mem:64;ports:[1-2];ports(web):[3-4];s:{a}");
     assert_eq!(all.scalar("cpus"), Some(Scalar::from_thousandths(1500)));
     assert_eq!(all.scalar("ports"), None);
