@@ -146,7 +146,8 @@ fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let unmade = |error| Failure::from_error("could not create the certificate authority", &error);
     let key = KeyPair::generate().map_err(unmade)?;
     let mut params = CertificateParams::new(Vec::new()).map_err(unmade)?;
-    // With a unique name, a peer that trusts another CA reports an unknown issuer instead of a bad signature.
+    // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer", which is clearer than
+    // "bad signature".
     let made = OffsetDateTime::now_utc().unix_timestamp();
     params.distinguished_name.push(DnType::CommonName, format!("Mezzo cluster authority {made}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use crate::arguments::Global;
 use crate::failure::Failure;
 
-/// Time limit for the lookup of the masters, and for their probes. The user has already waited for the request.
+/// Time limit for looking up and probing the masters. It is short because the user has already waited for the failed
+/// request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to a plaintext request.
 const RESPONSE_BYTES_MAX: usize = 512;

@@ -71,7 +71,8 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     Ok(())
 }
 
-/// One framework in one role, and a group of agents with the same verdict.
+/// One row of the output: a framework in one role, and the agents that are (or are not) offered to it for the same
+/// reason.
 #[derive(Debug, PartialEq, Serialize)]
 struct ExplanationRow {
     framework: String,
@@ -140,7 +141,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     rows
 }
 
-/// Returns the reason why a framework is offered nothing, for a `claim` that has no verdict on any agent.
+/// Returns the reason why a framework is offered nothing. Used when `claim` lists no agents.
 fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),

@@ -74,7 +74,7 @@ impl Failure {
         self
     }
 
-    /// Requests a restart of this program with the same arguments, which resolves the failure.
+    /// Marks the failure as one that a restart resolves. The program then re-executes itself with the same arguments.
     pub(crate) fn and_start_again(mut self) -> Self {
         self.starts_again = true;
         self

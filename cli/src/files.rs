@@ -99,8 +99,8 @@ async fn open(
     Ok((master.agent(&agent).await?, task))
 }
 
-/// Opens the task of `TASK:PATH`. Both parts may contain colons, so a split that gives a task's full id or name
-/// is preferred to a split that gives an id prefix.
+/// Splits `TASK:PATH` and opens the task's sandbox. Both parts may contain colons, so several splits are possible. A
+/// split that gives a task's full id or name is preferred to one that gives an id prefix.
 async fn open_file<'a>(
     global: &Global,
     from: &'a str,
@@ -147,7 +147,8 @@ fn temporary_beside(to: &Path) -> std::io::Result<NamedTempFile> {
         .tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
-/// Returns the Mesos virtual path of a sandbox file. A command task is its own executor.
+/// Returns the virtual path under which the agent's file API serves a sandbox file. For a command task, the executor id
+/// in that path is the task id.
 fn virtual_path(task: &Task, path: &str) -> String {
     let (framework, id) = (&task.framework_id.value, &task.task_id.value);
     format!("/frameworks/{framework}/executors/{id}/runs/latest/{}", path.trim_start_matches("./"))

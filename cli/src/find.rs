@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const ASKED_AT_A_TIME: usize = 32;
-/// Maximum number of agents in the cluster for that search; larger clusters are not searched.
+/// In a cluster with more agents than this, the agents are not queried for such a task.
 const ASKED: usize = 2000;
 
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
@@ -54,7 +54,7 @@ pub(crate) fn task<'t>(
 /// task.
 fn begins(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
-    // Examine the word in which the prefix ends. Letters may precede a number, as in `S10`.
+    // Check whether the prefix ends in the middle of a number. Letters may precede the number, as in `S10`.
     let is_end = |c: char| !c.is_ascii_alphanumeric();
     let before = part.rsplit(is_end).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());
@@ -108,8 +108,8 @@ pub(crate) async fn sandbox(
     }
 }
 
-/// Finds a task as [`task`] does, but falls back to the agents, which remember ended tasks that the master
-/// forgot in a failover. In that case the agent is returned too.
+/// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
+/// that the master forgot in a failover. If an agent knew the task, that agent is returned too.
 pub(crate) async fn remembered(
     master: &Master,
     wanted: &str,
@@ -255,7 +255,7 @@ fn choose_from(what: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String
 fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, Failure> {
     let is_id = |item: &&Named| item.id == wanted;
     let is_name = |item: &&Named| item.names.iter().any(|name| name == wanted);
-    // All ids of a cluster share a prefix, so accept the suffix too.
+    // Agent and framework ids all begin with the cluster id, so the part after the last dash is accepted too.
     let is_part = |item: &&Named| {
         !wanted.is_empty()
             && (begins(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))

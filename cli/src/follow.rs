@@ -61,7 +61,7 @@ pub(crate) async fn copy(
     over: watch::Receiver<bool>,
 ) -> Result<(), Interrupted> {
     let mut request = source.request;
-    // Offset of the next byte, once known.
+    // Expected offset of the next chunk; `None` while it is not known.
     let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
     let mut away = RetryState::default();
     loop {

@@ -12,7 +12,7 @@ use crate::output::{self, Row};
 use crate::usage::amount::bytes;
 use crate::{find, quantity};
 
-/// Number of agents that are asked at the same time. It also limits the load on a registry.
+/// Number of agents that are called concurrently. This also limits the load on an image registry.
 const AGENTS_AT_ONCE: usize = 16;
 
 /// Length of `sha256:` and twelve digits, which is how Docker abbreviates digests.
@@ -160,7 +160,7 @@ struct ImageRow {
     digest: String,
     agent: String,
     size_bytes: u64,
-    /// Seconds since 1970.
+    /// Time of the last use, in seconds since 1970.
     last_used: u64,
     in_use: bool,
 }

@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-/// The signals by which people and service managers end a program.
+/// Listens for the signals that ask a program to stop: SIGINT, SIGTERM and SIGHUP.
 #[derive(Debug)]
 pub(crate) struct Interrupts {
     interrupt: Signal,

@@ -58,7 +58,7 @@ impl LogsArguments {
     }
 }
 
-/// Prints what the task wrote, and why it failed if it did.
+/// Prints the task's output and, if the task failed, the cause.
 pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(), Failure> {
     let master = global.connect().await?;
     let framework = arguments.framework.as_deref();
@@ -85,8 +85,8 @@ async fn print(
     agent: &get_agents::Agent,
     task: &Task,
 ) -> Result<(), Failure> {
-    // Look up all files before printing: the lookup fails fast, whereas copying waits for an agent that
-    // restarts.
+    // Look up all files before printing. If the agent is down, a lookup fails immediately, whereas a copy would wait
+    // for the agent to restart.
     let connected = master.agent(agent).await?;
     let mut copies = Vec::new();
     for (path, to_stderr) in arguments.files() {

@@ -75,7 +75,7 @@ fn main() -> ExitCode {
         return Failure::new(problem).report();
     }
     daemon::lower_oom_score(&arguments.command);
-    // This must precede the first thread, because existing threads would keep their privileges.
+    // Drop privileges before any thread starts, because existing threads would keep theirs.
     if let Err(failure) = daemon::give_up_privileges(&arguments.command) {
         return failure.report();
     }

@@ -3,17 +3,17 @@
 
 use std::borrow::Cow;
 
-/// Escapes all control characters, including newlines. For names and table cells.
+/// Escapes all control characters, including newlines. Use it for names and table cells.
 pub(crate) fn name(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false, as_in_rust)
 }
 
-/// Like [`name`], but keeps newlines and tabs. For messages and reports.
+/// Like [`name`], but keeps newlines and tabs. Use it for messages and reports.
 pub(crate) fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |c| matches!(c, '\n' | '\t'), as_in_rust)
 }
 
-/// Like [`lines`], for JSON, whose own escaping misses some control characters.
+/// Like [`lines`], but for JSON text. JSON encoding leaves some control characters unescaped.
 pub(crate) fn json(text: &str) -> Cow<'_, str> {
     // Every escaped character is a single UTF-16 code unit.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))

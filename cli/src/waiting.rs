@@ -12,7 +12,7 @@ const COUNT: &str = "mezzo.waiting";
 /// Key of the label that holds the resources that each waiting task needs.
 const DEMAND: &str = "mezzo.waiting.demand";
 
-/// Tasks of one framework that wait.
+/// The tasks of one framework that wait for an offer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Waiting {
     pub(crate) count: usize,

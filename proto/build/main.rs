@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 
-/// Fields to box, as `Message.field` or `Message.oneof.field`. They are large and rarely set.
-/// Inline, they would make every move of the parent message expensive, and a message is moved about
-/// six times.
+/// Fields to box, as `Message.field` or `Message.oneof.field`. They are large and rarely set. Boxing keeps the parent
+/// message small, which matters because a message is moved about six times.
 const BOXED: &[&str] = &[
     "mezzo.v1.Resource.disk",
     "mezzo.v1.Offer.Operation.launch_group",
@@ -34,8 +33,8 @@ const BOXED: &[&str] = &[
 ];
 
 fn main() -> anyhow::Result<()> {
-    // Read at run time: with `env!`, a script built in another checkout would compile that
-    // checkout's files.
+    // Read the variable at run time. `env!` would fix the path at compile time, so a build script cached from another
+    // checkout would compile that checkout's files.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let root = root.as_path();
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
@@ -65,7 +64,7 @@ fn main() -> anyhow::Result<()> {
         .server_mod_attribute(".", "#[cfg(feature = \"grpc\")]")
         .compile_fds(set.clone())?;
 
-    // Comments and positions are of no use to a client of the reflection service.
+    // Strip comments and source positions, which clients of gRPC reflection do not need.
     for file in &mut set.file {
         file.source_code_info = None;
     }

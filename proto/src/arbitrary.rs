@@ -27,8 +27,8 @@ pub struct Options {
     pub drop_required: Option<usize>,
 }
 
-/// A source of random decisions, one byte each. An exhausted tape yields 0, the smallest choice, so
-/// proptest shrinks a message by shortening the tape.
+/// A sequence of bytes from which the generator takes its random choices, one byte each. After the last byte, every
+/// choice is 0, the smallest. proptest can therefore shrink a message by shortening the sequence.
 pub struct Tape<'a>(&'a [u8]);
 
 impl<'a> Tape<'a> {
@@ -76,7 +76,8 @@ impl Descriptors {
         self.messages.insert(name, message.clone());
     }
 
-    /// Returns a field that Mezzo added to Mesos' messages, if `json`, a message of type `name`, contains one at any depth.
+    /// Searches `json`, a message of type `name`, at all depths for a field that Mezzo added to Mesos' messages.
+    /// Returns the first such field.
     pub fn own_field_in(&self, name: &str, json: &serde_json::Value) -> Option<String> {
         if let Some(items) = json.as_array() {
             return items.iter().find_map(|item| self.own_field_in(name, item));

@@ -19,9 +19,9 @@ fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }
 
-/// A gRPC request or response; the build script generates the implementations. Requests are checked
-/// for required fields and size. Responses are not, because the client chose the server, and the
-/// server may be newer.
+/// A message that gRPC can decode. The build script generates the implementations. Requests are checked for required
+/// fields and size. Responses are not checked, because a client trusts its server, and the server may be a newer
+/// release.
 pub trait FromWire: Sized {
     /// # Errors
     /// The bytes are not a valid message of this type.

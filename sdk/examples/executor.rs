@@ -66,7 +66,7 @@ async fn execute(transport: Transport) -> Result<(), Failure> {
             },
             Some(Ok(task_id)) = sleepers.join_next() => {
                 if running.remove(&task_id.value).is_some() {
-                    // Messages may be lost; updates are not.
+                    // Ignore the error: unlike status updates, messages have no delivery guarantee.
                     let _ = calls.message(format!("{} is over", task_id.value).into_bytes()).await;
                     calls.update(task_status(task_id, TaskState::TaskFinished)).await?;
                 }

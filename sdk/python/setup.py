@@ -25,7 +25,7 @@ def generate() -> None:
     """Regenerates mezzo/v1."""
     if not PROTO.is_dir():
         if (OUT / "__init__.py").is_file():
-            return  # A source distribution, which brings what was generated.
+            return  # A source distribution already contains the generated files.
         raise SystemExit(f"{PROTO} does not exist: build from the repository or from an sdist")
     import grpc_tools
     from google.protobuf import descriptor_pb2
@@ -33,7 +33,7 @@ def generate() -> None:
 
     shutil.rmtree(OUT, ignore_errors=True)
     OUT.mkdir(parents=True)
-    # Services are for gRPC, which this package does not speak.
+    # Skip the gRPC service definitions, because this package does not use gRPC.
     files = sorted(
         str(path.relative_to(PROTO))
         for path in (PROTO / "mezzo" / "v1").glob("*.proto")

@@ -51,8 +51,8 @@ impl Detector {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until ZooKeeper has announced a leader other than `known` for a while, and returns that leader. Never
-    /// returns `doubted`, a master that has denied being the leader. Cancel-safe.
+    /// Waits until a leader other than `known` has been announced in ZooKeeper for some time, and returns that leader.
+    /// Ignores `doubted`, a master that has said that it is not the leader. Cancel-safe.
     pub(crate) async fn moved(
         &self,
         known: Option<&Address>,

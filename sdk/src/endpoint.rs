@@ -1,4 +1,4 @@
-//! Channels to masters and agents: one set of timeouts and limits for all clients.
+//! gRPC channels to masters and agents. All clients share the timeouts and limits defined here.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use crate::v1;
 pub struct OfferCapacity {
     agent_id: v1::AgentId,
     left: Vec<v1::Resource>,
-    /// The remaining resources that do not count towards amounts.
+    /// The remaining resources that a task must request explicitly, such as persistent volumes.
     special: Vec<v1::Resource>,
 }
 
@@ -99,7 +99,8 @@ fn order(left: &[v1::Resource], name: &str) -> Vec<usize> {
     positions
 }
 
-/// Takes `wanted` from the resource that differs from it only in amount and allocation.
+/// Subtracts `wanted` from the matching resource in `left`. A resource matches if only its amount and allocation info
+/// differ.
 fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
     let is_same = |offered: &&mut v1::Resource| {
         let like_offered = v1::Resource {

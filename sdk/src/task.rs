@@ -7,7 +7,7 @@ use crate::image::{Image, Volume};
 use crate::secret::Secret;
 use crate::v1;
 
-/// Amounts a task asks for: CPUs, memory and disk in megabytes, a number of TCP/UDP ports, GPUs.
+/// The resources that a task requests: CPUs, memory, disk, TCP/UDP ports and GPUs.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Demand {
     /// Number of CPUs, for example `0.5`; rounded to three decimals.
@@ -37,7 +37,8 @@ pub struct Task {
     image: Option<Image>,
     /// Volumes, including those of secret files.
     volumes: Vec<v1::Volume>,
-    /// Particular resources that the task needs in addition to its demand.
+    /// Specific resources, such as reservations and persistent volumes, that the task needs in addition to its
+    /// `Demand`.
     resources: Vec<v1::Resource>,
 }
 

@@ -200,7 +200,7 @@ impl Row for StatusRow {
     }
 }
 
-/// `HOST`, `IP` or `HOST/IP`.
+/// Formats a machine as `HOST`, `IP` or `HOST/IP`.
 fn name(id: &v1::MachineId) -> String {
     let parts = [id.hostname.as_deref().map(str::to_lowercase), id.ip.clone()];
     let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());

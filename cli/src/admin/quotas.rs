@@ -73,7 +73,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
     output::print(global.output, &configs.iter().map(row).collect::<Vec<_>>())
 }
 
-/// The JSON form of a quota; amounts by resource.
+/// The JSON form of a quota. Amounts are keyed by resource name.
 #[derive(Debug, Serialize)]
 struct QuotaRow {
     role: String,
@@ -93,7 +93,7 @@ impl Row for QuotaRow {
     }
 }
 
-/// Amounts by resource.
+/// A map from resource name to amount.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Amounts(BTreeMap<String, f64>);
 

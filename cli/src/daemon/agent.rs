@@ -112,7 +112,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
-        // The parent process may have closed stdout.
+        // Ignore write errors: the parent process may have closed stdout.
         let _ = print_text(&format!("ready {address}\n"));
     };
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };

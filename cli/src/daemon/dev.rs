@@ -111,7 +111,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         mezzo_master::Flags { identity: identities.master, ..master_flags(&flags, &directory)? };
     let mut master = Daemon::start(|ready, stop| async move {
         let stop = async {
-            // A dropped sender also means stop.
+            // Ignore the error: dropping the sender is also a request to stop.
             let _: Result<(), _> = stop.await;
         };
         mezzo_master::run(master_flags, Heartbeat::default, ready, stop)
@@ -148,7 +148,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     if let Ok(Some(_)) = started {
         tokio::select! {
-            // All arms are cancel-safe: a daemon that ended stays ended.
+            // All arms are cancel-safe: a daemon's exit can still be awaited later.
             _ = interrupts.next() => {}
             ended = master.end() => {
                 agent.stop(Shutdown::Stop).await?;
@@ -167,7 +167,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         agent.and(master)
     };
     tokio::select! {
-        // A second interrupt abandons the orderly shutdown, so dropping that future is intended.
+        // A second interrupt drops the shutdown future on purpose, to exit immediately.
         outcome = orderly => outcome,
         _ = interrupts.next() => {
             warn("tasks may still be running; the next `mezzo dev` recovers them");
@@ -193,7 +193,7 @@ impl<S> Daemon<S> {
         let (ready, address) = oneshot::channel();
         let (stop, stopped) = oneshot::channel();
         let ready = Box::new(move |address| {
-            // The receiver is gone only when the process ends.
+            // Sending fails only when the process is exiting.
             let _ = ready.send(address);
         });
         let task = tokio::spawn(run(ready, stopped));
@@ -265,7 +265,7 @@ fn agent_flags(
         option("--work-dir=", &directory.join("agent")),
         option("--runtime-dir=", &directory.join("run")),
         format!("--cgroups-root={}", cgroups_root(directory)).into(),
-        // This cluster runs tasks as root anyway.
+        // Allow all host paths, because this cluster lets tasks run as root anyway.
         "--allowed-host-paths=/:idmap".into(),
         "--image-local-dirs=/".into(),
         "--allow-privileged".into(),

@@ -69,7 +69,7 @@ Accepts all flags of `mezzo master` except --initial-cluster."
     /// Remove a master from the cluster permanently. A leader transfers its leadership first.
     Leave {
         /// Number or address of the master, as `mezzo masters` shows them.
-        // The global `--master` has that name already.
+        // The id is "member" because the global `--master` already has the id "master".
         #[arg(id = "member", value_name = "MASTER")]
         master: String,
     },
@@ -179,7 +179,7 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
-        // The parent process may have closed stdout.
+        // Ignore write errors: the parent process may have closed stdout.
         let _ = print_text(&format!("ready {address}\n"));
     };
     let running = mezzo_master::run(flags, || of_loop.heartbeat(), ready, shutdown);

@@ -24,7 +24,7 @@ mod tests {
 
     use crate::arguments::Arguments;
 
-    /// Variables that the agent and the master's systemd unit already use.
+    /// Variable names that no master flag may get, because the agent or the master's systemd unit already uses them.
     const TAKEN: [&str; 2] = ["MEZZO_MASTER_USER", "MEZZO_MASTER_OPTIONS"];
 
     fn variables(command: &Command) -> BTreeSet<String> {

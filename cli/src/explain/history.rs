@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::output::Row;
 
-/// One status. Times are seconds since 1970.
+/// The JSON form of one status update. Times are seconds since 1970.
 #[derive(Debug, Serialize)]
 pub(super) struct StatusRow {
     /// State in Mesos' spelling, such as `TASK_RUNNING`.

@@ -131,7 +131,7 @@ pub(crate) async fn frameworks(
     output::print(global.output, &rows)
 }
 
-/// Seconds since 1970.
+/// Returns the current time in seconds since 1970.
 fn now_seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |time| time.as_secs_f64())
 }

@@ -12,8 +12,8 @@ use mezzo_sdk::{OfferCapacity, Task, is_terminal};
 enum Phase {
     /// Waiting for an offer.
     Waiting,
-    /// Sent to the master on an offer. `sure` turns false when the connection broke before the
-    /// master answered: the launch may or may not have arrived.
+    /// The launch was sent to the master. `sure` is false if the connection broke before the master answered, so that
+    /// the launch may or may not have arrived.
     Launched {
         sure: bool,
     },
@@ -41,7 +41,7 @@ pub(crate) enum Transition {
     None,
     /// The task has begun to run.
     Running(usize),
-    /// The launch was lost through no fault of the task, which waits for an offer again.
+    /// The launch was lost before the task started. The task waits for an offer again.
     Waiting,
     /// The task's agent is unreachable.
     Unreachable(usize),

@@ -76,7 +76,7 @@ fn parse_option(text: &str) -> Result<(String, String), String> {
 
 fn parse_volume(text: &str) -> Result<Volume, String> {
     let paths = text.strip_suffix(":ro").or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
-    // The name of an image contains colons.
+    // The source `image://IMAGE` may itself contain colons.
     let (source, target) = paths
         .rsplit_once(':')
         .filter(|(source, target)| !source.is_empty() && !target.is_empty())

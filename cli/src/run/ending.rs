@@ -16,7 +16,7 @@ const OUT_OF_MEMORY: &str = "Memory limit exceeded: Requested: ";
 pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
     match (status.state(), Ending::of(status)) {
         (TaskState::TaskFinished, None) => 0,
-        // The task failed for another reason, so its process's exit code of 0 would mislead.
+        // The process exited with 0, but the task failed for another reason. Do not report success.
         (TaskState::TaskFailed, Some(Ending::Exited(0))) => FAILED,
         (TaskState::TaskKilled, Some(Ending::Exited(0))) if unhealthy(status) => FAILED,
         (_, Some(ending)) => ending.shell_code(),

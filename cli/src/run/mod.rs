@@ -33,13 +33,13 @@ use crate::run::runner::Runner;
 pub(crate) use crate::run::arguments::RunArguments;
 pub(crate) use crate::run::ending::failure_message;
 
-/// Time for which tasks outlive a crashed `mezzo run`; long enough to survive a broken connection.
+/// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
 const FAILOVER: Duration = Duration::from_secs(15);
 
-/// Maximum lifetime of detached tasks, whose scheduler never reconnects.
+/// Failover timeout with `--detach`. No scheduler reconnects, so this is the maximum lifetime of the tasks.
 const DETACHED_FAILOVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Runs to the end and returns the exit code.
+/// Runs the tasks and returns the exit code of `mezzo run`.
 pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
     // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
@@ -48,7 +48,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])
         .hostname(hostname());
-    // Leave agents with GPUs to frameworks that need GPUs.
+    // Accept offers from agents with GPUs only if the tasks need GPUs.
     let framework = match arguments.gpus {
         0 => framework,
         _ => framework.capability(Capability::GpuResources),
@@ -56,8 +56,8 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = if arguments.detach {
         framework
             .failover_timeout(DETACHED_FAILOVER)
-            // No scheduler will acknowledge TASK_KILLING, and an unacknowledged update would delay
-            // TASK_KILLED.
+            // Opt out of TASK_KILLING. After detaching, no scheduler acknowledges it, and an unacknowledged update
+            // would delay TASK_KILLED.
             .without_capability(Capability::TaskKillingState)
     } else {
         framework.failover_timeout(FAILOVER)
@@ -74,7 +74,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
 /// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not tell the tasks
 /// apart.
 async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
-    // The user may have permission to launch tasks but not to list them.
+    // Skip the check if listing fails: the user may be allowed to launch tasks but not to list them.
     let Ok(tasks) = global.connect().await?.tasks().await else { return Ok(()) };
     let taken = tasks
         .tasks

@@ -18,7 +18,7 @@ use crate::run::shortage::Shortage;
 use crate::run::summary::{Detached, Summary};
 use crate::waiting::{Waiting, obstacle};
 
-/// Interval at which kills are repeated, because a failure can lose them.
+/// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
 const KILL_AGAIN: Duration = Duration::from_secs(5);
 
 /// Interval at which the warning about tasks that fit no offer is repeated.
@@ -102,7 +102,7 @@ impl<'r> Runner<'r> {
                 Ok(code)
             }
             Err(failure) => {
-                // The tasks end with their framework.
+                // Removing the framework also kills its tasks.
                 self.teardown().await;
                 Err(failure)
             }
@@ -118,7 +118,7 @@ impl<'r> Runner<'r> {
                 return Ok(Over::Finished);
             }
             let far = Instant::now() + EXPLAIN_AGAIN;
-            // All arms are cancel-safe: each either yields its item or leaves it where it is.
+            // All arms are cancel-safe: a cancelled arm consumes nothing.
             tokio::select! {
                 event = self.events.next() => self.handle(event).await?,
                 signal = self.interrupts.next() => {
@@ -152,7 +152,7 @@ impl<'r> Runner<'r> {
     async fn explain(&mut self) {
         let (count, demand) = (self.batch.waiting(), self.demand());
         let mut text = self.shortage.explain(count, demand);
-        // The user may have permission to launch tasks but not to list agents.
+        // Ignore the error: the user may be allowed to launch tasks but not to list agents.
         if let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
@@ -217,7 +217,7 @@ impl<'r> Runner<'r> {
                 } else {
                     Some(NO_MORE_OFFERS)
                 };
-                // If the connection is lost, the master takes the offer back anyway.
+                // Ignore the error: if the connection is lost, the master rescinds the offer anyway.
                 let _ = self.calls.decline(vec![offer.id.clone()], refuse).await;
                 continue;
             }
@@ -241,7 +241,7 @@ impl<'r> Runner<'r> {
     }
 
     async fn take(&mut self, status: &TaskStatus) {
-        // The agent reports the progress of a pull. One task's reports are enough.
+        // The agent reports the progress of an image pull for every task. Show it for one task only.
         if status.state() == TaskState::TaskStarting
             && status.task_id.value == self.batch.task(0).id()
             && let Some(progress) = &status.message
@@ -306,7 +306,7 @@ impl<'r> Runner<'r> {
             .endings()
             .filter_map(|(task, status)| failure_message(task.id(), status))
             .peekable();
-        // Do not report a single task that this run killed itself.
+        // Do not print a failure message for a single task that `mezzo run` itself killed.
         if self.ending_with.is_none() || self.batch.len() > 1 {
             for sentence in failures.by_ref().take(FAILURES_SHOWN) {
                 note(&sentence);
@@ -327,7 +327,7 @@ impl<'r> Runner<'r> {
         let first_failure =
             self.batch.endings().map(|(_, status)| exit_code(status)).find(|code| *code != 0);
         let code = self.ending_with.or(first_failure).unwrap_or(0);
-        // Fail if output is missing, so that scripts do not mistake it for complete.
+        // Fail if some output is missing, so that scripts do not treat partial output as complete.
         Ok(if code == 0 && !is_complete { FAILED } else { code })
     }
 

@@ -8,7 +8,7 @@ use mezzo_sdk::{Demand, OfferCapacity};
 /// Maximum number of agents listed by name; the rest are counted.
 const LISTED: usize = 8;
 
-/// The latest offer of each agent that was too small for a task.
+/// For each agent, the latest offer that was too small for a task.
 #[derive(Debug, Default)]
 pub(crate) struct Shortage {
     seen: BTreeMap<String, String>,

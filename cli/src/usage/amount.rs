@@ -33,7 +33,7 @@ fn scaled(mut value: f64) -> (f64, usize) {
     (value, power)
 }
 
-/// Formats with one decimal, except in the smallest unit and from 100 on.
+/// Formats a value with one decimal. Values in the smallest unit and values of 100 or more get no decimal.
 fn digits(value: f64, power: usize) -> String {
     if power == 0 || value >= 100.0 { format!("{value:.0}") } else { format!("{value:.1}") }
 }

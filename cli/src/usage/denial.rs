@@ -11,14 +11,14 @@ use crate::usage::figures::Figure;
 /// The JSON form of a denial. Fields that do not apply are null.
 #[derive(Debug, Serialize)]
 pub(crate) struct Refusal {
-    /// In seconds since 1970.
+    /// Time of the denial, in seconds since 1970.
     timestamp: f64,
     /// Process id on the agent's host.
     process: u32,
     command: String,
     /// True if the access was blocked, false if it was only reported.
     enforced: bool,
-    /// `bind`, `bind-ephemeral`, `listen`, `open` or `mknod`.
+    /// The denied operation: `bind`, `bind-ephemeral`, `listen`, `open` or `mknod`.
     call: &'static str,
     protocol: Option<String>,
     family: Option<&'static str>,

@@ -298,7 +298,7 @@ fn quantile_ns(buckets: &[DelayBucket], share: f64) -> Option<u64> {
     let wanted = (total as f64 * share).ceil().max(1.0) as u64;
     let (mut seen, mut bound) = (0, 0);
     for bucket in buckets {
-        // The overflow bucket counts as twice the last bound.
+        // The last bucket has no upper bound, so use twice the previous bucket's bound.
         bound = bucket.below_ns.unwrap_or(bound * 2);
         seen += bucket.count;
         if seen >= wanted {

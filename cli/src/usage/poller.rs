@@ -87,8 +87,8 @@ impl Poller {
             return Err(Failure::new(format!("no agent {only:?} is connected to the master"))
                 .hint("`mezzo agents` lists them"));
         }
-        // Fail only on the first poll. Later refusals are temporary: a restarted agent rejects all callers
-        // until it has registered.
+        // Fail only on the first poll. Later errors are temporary: a restarted agent rejects all callers until it has
+        // registered.
         if let (false, Some(refusal)) = (self.asked, &seen.refusal)
             && seen.silent.len() == seen.agents
         {

@@ -127,7 +127,7 @@ struct Subscription {
 
 impl Subscription {
     fn saw(&self, seen: Seen) {
-        // The test may be over.
+        // Ignore the error: the test may have finished and dropped the receiver.
         let _ = self.seen.send(seen);
     }
 

@@ -409,7 +409,7 @@ mod writing {
     }
 }
 
-/// The attack: millions of objects and lists with one element each.
+/// An attacker could send millions of objects and lists with one element each, to waste spare capacity.
 #[test]
 fn large_tree_has_no_spare_capacity() {
     use super::tree::{Json, parse};
@@ -423,7 +423,7 @@ fn large_tree_has_no_spare_capacity() {
 #[test]
 fn rejects_message_above_memory_limit() {
     let limit = crate::MAX_DECODED_BYTES;
-    // An empty operation is three characters of text, but full-sized in memory.
+    // An empty operation is only three characters of JSON, but takes a whole struct in memory.
     let operations = limit / size_of::<crate::v1::offer::Operation>() + 1;
     let text = format!(
         r#"{{"type":"ACCEPT","accept":{{"operations":[{}{{}}]}}}}"#,
@@ -431,7 +431,7 @@ fn rejects_message_above_memory_limit() {
     );
     let error = from_slice::<crate::v1::scheduler::Call>(text.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
-    // Ignored fields count too.
+    // Unknown fields also count towards the memory limit.
     let ignored =
         format!(r#"{{"x":[{}0]}}"#, "0,".repeat(limit / size_of::<super::tree::Json<'_>>()));
     let error = from_slice::<crate::v1::scheduler::Call>(ignored.as_bytes()).unwrap_err();

@@ -53,8 +53,8 @@ impl Json<'_> {
     }
 }
 
-/// Size of a tree above which its lists give up their spare capacity. A list with one element has room for four, and the budget
-/// counts only the elements. Small trees skip the reallocation.
+/// In a tree larger than this, lists are shrunk to fit. A `Vec` with one element allocates room for four, but the
+/// memory budget counts only the elements. Smaller trees skip the shrinking, to save the reallocation.
 const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 
 /// Builds a tree within a memory budget.

@@ -149,7 +149,7 @@ impl WriteValue for f64 {
         if self.is_finite() {
             scalar(self, out);
         } else if self.is_nan() {
-            // Mesos aborts on NaN. No valid message contains it.
+            // Mesos aborts when it has to write NaN. No valid message contains NaN.
             scalar("NaN", out);
         } else {
             scalar(if *self > 0.0 { "Infinity" } else { "-Infinity" }, out);

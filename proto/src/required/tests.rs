@@ -163,7 +163,7 @@ fn last_value_of_required_enum_wins() {
 
 #[test]
 fn rejects_message_above_memory_limit() {
-    // An empty operation is two bytes on the wire, but full-sized in memory.
+    // An empty operation is only two bytes on the wire, but takes a whole struct in memory.
     let operation = size_of::<crate::v1::offer::Operation>();
     let call = |operations: usize| {
         let mut call = vec![0x22];

@@ -24,7 +24,7 @@ from mezzo import (
 
 
 class Sleepers(Executor):
-    """Each task is a timer."""
+    """An executor that simulates each task with a timer."""
 
     def __init__(self):
         self.timers = {}
@@ -48,7 +48,7 @@ class Sleepers(Executor):
             try:
                 driver.message(f"{task_id.value} is over".encode())
             except MezzoError:
-                pass  # Messages may be lost; updates are not.
+                pass  # Unlike status updates, messages may be lost.
             driver.update(v1.TaskStatus(task_id=task_id, state=state))
 
     def acknowledged(self, driver, task_id, uuid):

@@ -22,7 +22,7 @@ pub(crate) struct Update {
 impl link::Api for Api {
     const SERVER: ServerKind = ServerKind::Agent;
     const HTTP_PATH: &'static str = "/api/v1/executor";
-    /// The interval that Mesos agents use.
+    /// The heartbeat interval of Mesos agents.
     const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
     type Call = Call;

@@ -65,7 +65,7 @@ impl ExecutorCalls {
             return Err(CallError::Invalid { call: "UPDATE", problem });
         }
         match self.call("UPDATE", self.identity.update(status)).await {
-            // The ledger keeps the update for the next connection.
+            // The update stays buffered, and is resent after the next reconnection.
             Err(CallError::Disconnected { .. }) => Ok(()),
             answer => answer,
         }
@@ -93,7 +93,7 @@ impl ExecutorCalls {
         if self.commands.send(Command { name, call, reply }).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
-        // A broken session drops its pending reply channels.
+        // The reply channel is dropped if the connection breaks before the response.
         let disconnected = CallError::Disconnected { server: ServerKind::Agent, call: name };
         answer.await.unwrap_or(Err(disconnected))
     }

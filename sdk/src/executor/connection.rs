@@ -1,4 +1,4 @@
-//! The task that owns an executor's connection.
+//! The Tokio task that owns an executor's connection.
 
 use std::future::Future;
 use std::pin::pin;
@@ -107,7 +107,8 @@ impl Connection {
                 None => return,
             };
         };
-        // Fail queued calls first: a waiting caller may keep the event queue from draining.
+        // Fail the queued calls first. The application may be waiting for such a call instead of reading events, so a
+        // full event queue would never drain.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
@@ -250,7 +251,7 @@ impl Connection {
         }
     }
 
-    /// Runs `work` and fails all calls meanwhile. Returns `None` if the event stream was dropped.
+    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event stream was dropped.
     async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let events = self.events.clone();

@@ -91,7 +91,7 @@ impl Ledger {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        // No change leaves the entries half updated, so a poisoned lock is safe to use.
+        // A poisoned lock is safe to use, because a panic cannot leave the entries half updated.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

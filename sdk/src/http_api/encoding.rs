@@ -1,4 +1,4 @@
-//! The two encodings of a message.
+//! Encoding and decoding of HTTP bodies as protobuf or JSON.
 
 use bytes::Bytes;
 use mezzo_proto::json::{self, JsonMessage};

@@ -49,7 +49,7 @@ impl Peer {
         Ok(sender)
     }
 
-    /// A POST of an encoded message.
+    /// Builds a POST request with an encoded message as its body.
     pub(crate) fn request(&self, path: &'static str, message: Bytes) -> Request<Full<Bytes>> {
         let mut request = Request::new(Full::new(message));
         *request.method_mut() = Method::POST;
@@ -68,7 +68,7 @@ impl Peer {
     }
 }
 
-/// The answer to a POST, its body still to be read.
+/// The response to a POST request. Its body has not been read yet.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) code: StatusCode,

@@ -24,10 +24,10 @@ use crate::error::ConnectError;
 /// Capacity of the queue of outgoing calls. A full queue applies backpressure.
 const OUTGOING_QUEUE: usize = 64;
 
-/// Sequence number of SUBSCRIBE; later calls count on from it.
+/// Sequence number of the SUBSCRIBE call. Later calls get the following numbers.
 const FIRST_SEQUENCE: u64 = 1;
 
-/// A call with its sequence number, which comes back in the answer.
+/// A call with its sequence number. The server's response repeats the number.
 type Numbered<A> = (u64, <A as Api>::Call);
 
 /// One connection with an established subscription.

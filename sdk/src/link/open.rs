@@ -24,7 +24,7 @@ const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 /// Timeout for probing a leader that ZooKeeper announces, and the delay between probes.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Disables the search's own backoff, because the callers apply theirs.
+/// Disables the backoff of the leader search, because the callers have their own backoff.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 
 /// The reason why one server did not accept the subscription.
@@ -180,7 +180,7 @@ impl Finder {
     }
 }
 
-/// Returns whether the master answers calls, as only the leader does.
+/// Returns whether the master is the leader, by checking that it answers a call.
 async fn leads(master: &Target) -> bool {
     let Ok(channel) = master.connect().await else { return false };
     let call = Call { r#type: Some(call::Type::GetHealth as i32), ..Call::default() };

@@ -64,7 +64,7 @@ async fn refusal(target: &Target, path: &str, reply: Reply) -> OpenError {
     let message = reply.error_message().await;
     match code {
         StatusCode::SERVICE_UNAVAILABLE => not_ready(target, message),
-        // A master of Mesos has no endpoints until it has started.
+        // A Mesos master answers 404 while it is still starting.
         StatusCode::NOT_FOUND => not_ready(target, format!("it has no {path}: {message}")),
         _ => OpenError::Failed(ConnectError::Refused {
             server: target.server,

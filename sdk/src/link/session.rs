@@ -21,7 +21,7 @@ pub(crate) struct Command<A: Api> {
 
 impl<A: Api> Command<A> {
     pub(crate) fn refuse_disconnected(self) {
-        // The caller may have stopped waiting.
+        // Ignore the error: the caller may have stopped waiting.
         let _ =
             self.reply.send(Err(CallError::Disconnected { server: A::SERVER, call: self.name }));
     }
@@ -171,7 +171,7 @@ impl<A: Api> Session<A> {
                     message: outcome.message,
                 })
             };
-            // The caller may have stopped waiting.
+            // Ignore the error: the caller may have stopped waiting.
             let _ = reply.send(answer);
         }
         note.map(|note| Step::Answered { note, accepted })

@@ -190,8 +190,8 @@ impl Calls {
         .await
     }
 
-    /// Agrees to release resources for maintenance. The framework must release them in time itself.
-    /// The master does not ask again for `refuse`.
+    /// Agrees to release resources for maintenance. The framework itself must release them in time. The master does not
+    /// repeat the request within the duration `refuse`.
     pub async fn accept_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -208,8 +208,8 @@ impl Calls {
         .await
     }
 
-    /// Declines to release resources. The maintenance may happen anyway. The master does not ask
-    /// again for `refuse`.
+    /// Declines to release resources. The maintenance may happen anyway. The master does not repeat the request within
+    /// the duration `refuse`.
     pub async fn decline_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -301,7 +301,7 @@ impl Calls {
         if self.commands.send(command).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
-        // A broken session drops its pending reply channels.
+        // The reply channel is dropped if the connection breaks before the response.
         let disconnected = CallError::Disconnected { server: ServerKind::Master, call: name };
         answer.await.unwrap_or(Err(disconnected))
     }

@@ -90,7 +90,8 @@ impl Connection {
                 None => return,
             };
         };
-        // Fail queued calls first: a waiting caller may keep the event queue from draining.
+        // Fail the queued calls first. The application may be waiting for such a call instead of reading events, so a
+        // full event queue would never drain.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
@@ -197,7 +198,7 @@ impl Connection {
         }
     }
 
-    /// Runs `work` and fails all calls meanwhile. Returns `None` if the event stream was dropped.
+    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event stream was dropped.
     async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let events = self.events.clone();

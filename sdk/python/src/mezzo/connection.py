@@ -27,7 +27,7 @@ E = TypeVar("E", bound=Message)
 _MIME = "application/x-protobuf"
 _CONNECT_TIMEOUT_S = 5.0
 
-#: A master answers a subscription when its log has committed it.
+#: Timeout of a subscription. A master answers only after its log has committed the subscription.
 _SUBSCRIBE_TIMEOUT_S = 30.0
 
 #: A call that takes longer than this counts as lost.
@@ -92,7 +92,7 @@ class Connection(Generic[E]):
             redirect = addresses.of_location(location)
             if redirect:
                 return redirect
-        # A master of Mesos has no endpoints until it has started.
+        # A Mesos master answers 404 while it is still starting.
         if response.status in (404, 503):
             raise NotReady(
                 f"the {self._server} at {addresses.show(self.address)} is not ready for the"
@@ -186,7 +186,7 @@ class Connection(Generic[E]):
                 # uses.
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
             except OSError:
-                pass  # It is closed already.
+                pass  # The socket is already closed.
 
     def _headers(self) -> Dict[str, str]:
         return {"Content-Type": _MIME, "Accept": _MIME, **self._identity.headers()}

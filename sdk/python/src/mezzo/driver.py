@@ -47,7 +47,7 @@ class Driver:
     def _main(self) -> None:
         try:
             self._loop()
-        except Exception as error:  # Raised again by `join`.
+        except Exception as error:  # `join` raises this error later.
             if not self._stopping.is_set():
                 self._failure = error
                 _log.debug("the driver failed: %s", error)
@@ -73,8 +73,8 @@ class Driver:
                 self._has_served = True
                 return result
             except (Unreachable, NotReady, Disconnected, IdentityError) as error:
-                # After the first subscription, retry: a credential file may be in the middle of
-                # being replaced.
+                # After the first subscription, retry this error too: a credential file may be
+                # unreadable for a moment while it is replaced.
                 if isinstance(error, IdentityError) and not self._has_served:
                     raise
                 pause = backoff.next_pause()

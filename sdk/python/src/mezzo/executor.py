@@ -23,7 +23,8 @@ _FIRST_PAUSE_S = 0.05
 #: Time to retry the first subscription. The agent may be busy with other executors.
 _PATIENCE_S = 15.0
 
-#: Far above any normal backlog: an agent acknowledges an update as soon as it is on disk.
+#: Maximum number of unacknowledged updates. A normal backlog is far smaller, because an agent
+#: acknowledges an update as soon as it is on disk.
 _MAX_UPDATES = 65_536
 
 Call = v1.executor.Call
@@ -195,7 +196,7 @@ class ExecutorDriver(Driver):
         connection = open_any(
             self._detector, "agent", _PATH, Event, call.SerializeToString(), identity
         )
-        # Heartbeats of agents are half an hour apart, and not all send them.
+        # Use no read timeout: agents send heartbeats only every 30 minutes, or not at all.
         connection.disable_timeout()
         with self._lock:
             self._connection = connection

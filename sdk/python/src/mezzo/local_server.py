@@ -1,8 +1,8 @@
-"""Keeps secrets from programs that have taken the port of a server on this machine.
+"""Avoids sending secrets to a program that has taken over the port of a local server.
 
 While a master restarts, any local user can listen on its port. Without encryption a client cannot
-tell such a program from the master. So it looks first which user runs the server, as the Rust SDK
-does.
+tell such a program from the master. Like the Rust SDK, this module therefore first checks which
+user runs the server.
 """
 
 import ipaddress
@@ -13,13 +13,13 @@ import struct
 import time
 from typing import List, Optional, Set, Tuple
 
-#: The kernel's lists of sockets, with the user of each.
+#: The kernel's socket tables, which list the owner of each socket.
 _TABLES = ("/proc/net/tcp", "/proc/net/tcp6")
 
 #: Time for the server to accept the connection. Until then the socket has no owner.
 _ACCEPT_TIMEOUT_S = 2.0
 
-#: Names the user that runs the master. The Debian package uses `mezzo`.
+#: The environment variable that names the master's user. The Debian package uses `mezzo`.
 _MASTER_USER = "MEZZO_MASTER_USER"
 
 
@@ -82,7 +82,7 @@ def _sockets(wanted: Set[str]) -> List[List[str]]:
                     if " ".join(fields[1:3]) in wanted:
                         found.append(fields)
         except FileNotFoundError:
-            pass  # A kernel without IPv6.
+            pass  # The table is missing if the kernel has no IPv6.
     return found
 
 

@@ -13,7 +13,7 @@ from mezzo.errors import MezzoError
 
 _FIRST_PAUSE_S = 2.0
 
-#: The agents of a large cluster take minutes to reregister.
+#: Maximum delay between retries. The agents of a large cluster take minutes to reregister.
 _LONGEST_PAUSE_S = 60.0
 
 #: Maximum number of tasks per call, which keeps a call well below a megabyte.
@@ -84,7 +84,7 @@ class Reconciliation:
                 for tasks in calls:
                     self._ask(tasks)
             except MezzoError:
-                pass  # Asked again when it is due, or at the next subscription.
+                pass  # Repeated at the next retry, or after the next subscription.
 
     def _calls(self, now: float) -> List[Tasks]:
         calls: List[Tasks] = []

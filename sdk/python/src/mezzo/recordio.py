@@ -7,7 +7,7 @@ from mezzo.errors import Protocol
 #: No event is larger than this, in bytes.
 MAX_RECORD_BYTES = 256 << 20
 
-#: Digits of the largest 64-bit number.
+#: Number of digits in the largest 64-bit number. A longer length prefix is invalid.
 _MAX_DIGITS = 20
 
 

@@ -25,7 +25,7 @@ impl Agent {
         self.part("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
     }
 
-    /// The version of Mesos whose API the agent speaks.
+    /// Returns the version of the Mesos API that the agent implements.
     pub async fn version(&self) -> Result<v1::VersionInfo, OperatorError> {
         let answer = self.ask(call::Type::GetVersion).await?;
         self.part("GET_VERSION", "get_version", answer.get_version.map(|part| part.version_info))
@@ -65,7 +65,7 @@ impl Agent {
         self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
     }
 
-    /// Operations on the agent's resources that are not done yet, or not acknowledged.
+    /// Returns the operations on the agent's resources that are pending or not yet acknowledged.
     pub async fn operations(&self) -> Result<Vec<v1::Operation>, OperatorError> {
         let answer = self.ask(call::Type::GetOperations).await?;
         self.part(

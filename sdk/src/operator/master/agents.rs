@@ -31,7 +31,7 @@ impl Master {
                 let token = self.agent_token(id).await?;
                 self.identity.with_auth_header(AuthHeader::from(token))
             }
-            // A certificate does not reveal its key, so it is safe to present to the agent.
+            // Presenting a client certificate is safe, because the agent does not learn its private key.
             None => self.identity.clone(),
         };
         Ok(Agent::connect_any(&identity, &agent_addresses(agent)).await?)

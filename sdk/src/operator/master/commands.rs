@@ -275,7 +275,7 @@ impl Master {
         .await
     }
 
-    /// Sets a quota with the call of Mesos before 1.9, in which the guarantee is also the limit.
+    /// Sets a quota with SET_QUOTA, the call that Mesos used before 1.9. The guarantee is also the limit.
     #[deprecated = "use update_quota, available since Mesos 1.9"]
     #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn set_quota(&self, request: v1::quota::QuotaRequest) -> Result<(), OperatorError> {
@@ -287,7 +287,7 @@ impl Master {
         .await
     }
 
-    /// Removes a role's quota as Mesos before 1.9 did.
+    /// Removes a role's quota with REMOVE_QUOTA, the call that Mesos used before 1.9.
     #[deprecated = "use update_quota, available since Mesos 1.9"]
     #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn remove_quota(&self, role: impl Into<String>) -> Result<(), OperatorError> {

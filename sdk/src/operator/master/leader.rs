@@ -76,8 +76,8 @@ impl Leader {
     }
 }
 
-/// Returns whether the call was certainly not executed: the master is a follower or could not be
-/// reached. After other transport failures, which also have a source, the outcome is unknown.
+/// Returns whether the call was certainly not executed, because the master is a follower or could not be reached. After
+/// any other transport failure, the call may have been executed.
 fn is_refusal(status: &Status) -> bool {
     let is_unreached = std::iter::successors(status.source(), |error| (*error).source())
         .any(|error| error.is::<tonic::ConnectError>());

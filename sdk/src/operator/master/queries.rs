@@ -22,7 +22,7 @@ impl Master {
         self.part("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
     }
 
-    /// The version of Mesos whose API the master speaks.
+    /// Returns the version of the Mesos API that the master implements.
     pub async fn version(&self) -> Result<v1::VersionInfo, OperatorError> {
         let answer = self.ask(call::Type::GetVersion).await?;
         self.part("GET_VERSION", "get_version", answer.get_version.map(|part| part.version_info))
@@ -69,7 +69,7 @@ impl Master {
         self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
     }
 
-    /// Operations on resources that are not done yet, or not acknowledged.
+    /// Returns the operations on resources that are pending or not yet acknowledged.
     pub async fn operations(&self) -> Result<Vec<v1::Operation>, OperatorError> {
         let answer = self.ask(call::Type::GetOperations).await?;
         self.part(
@@ -115,7 +115,7 @@ impl Master {
         )
     }
 
-    /// The maintenance that is planned.
+    /// Returns the maintenance schedule.
     pub async fn maintenance_schedule(&self) -> Result<v1::maintenance::Schedule, OperatorError> {
         let answer = self.ask(call::Type::GetMaintenanceSchedule).await?;
         self.part(
