@@ -107,7 +107,7 @@ pub(crate) enum Command {
     /// Schedule, start and stop machine maintenance.
     #[command(subcommand)]
     Maintenance(MaintenanceCommand),
-    /// Explain the offers for a framework, role or agent, or the history of a task.
+    /// Explain why offers are or are not made, or show the history of a task.
     #[command(subcommand)]
     Explain(ExplainCommand),
     /// Manage the resource guarantees and limits of roles.

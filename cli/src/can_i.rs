@@ -40,9 +40,7 @@ pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<
     let acls: Acls = match text {
         Some(text) => text.parse().map_err(|error| Failure::of(&error))?,
         None => {
-            print_text(
-                "yes: the masters have no --acls, so every admitted caller may do everything\n",
-            )?;
+            print_text("yes: the masters have no --acls, so all actions are allowed\n")?;
             return Ok(0);
         }
     };

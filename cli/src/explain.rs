@@ -64,7 +64,7 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     output::print(global.output, &rows(&explanation, about_agent))?;
     if explanation.left_out > 0 {
         eprintln!(
-            "{} more are not shown; use `mezzo explain framework` for a single framework",
+            "{} more results are not shown; use `mezzo explain framework` to see a single framework",
             explanation.left_out
         );
     }
@@ -149,22 +149,26 @@ fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> S
         Standing::Waiting if about_agent && explanation.inactive_agents > 0 => {
             "the agent is deactivated, draining or disconnected".to_owned()
         }
-        Standing::Waiting if about_agent => "nothing is free on this agent".to_owned(),
+        Standing::Waiting if about_agent => "this agent has no free resources".to_owned(),
         Standing::Waiting => match explanation.inactive_agents {
-            0 => "nothing is free on any agent".to_owned(),
-            inactive => format!("nothing is free on any agent; {inactive} are inactive"),
+            0 => "no agent has free resources".to_owned(),
+            inactive => format!("no active agent has free resources; inactive agents: {inactive}"),
         },
     }
 }
 
 fn reason(verdict: &AgentsVerdict) -> String {
     let text = match verdict.obstacle() {
-        Obstacle::None => "will be offered, unless an earlier framework takes it",
+        Obstacle::None => {
+            "will be offered, unless a framework with an earlier turn takes the resources"
+        }
         Obstacle::Gpus => "has GPUs, and the framework lacks the capability GPU_RESOURCES",
-        Obstacle::Region => "is in another region, and the framework lacks REGION_AWARE",
+        Obstacle::Region => {
+            "is in another region, and the framework lacks the capability REGION_AWARE"
+        }
         Obstacle::TooLittle => "the available resources are below the minimum offer size",
-        Obstacle::Limit => "the limit of its role is reached",
-        Obstacle::Headroom => "kept free for roles whose guarantees are not met",
+        Obstacle::Limit => "the framework's role has reached its quota limit",
+        Obstacle::Headroom => "kept free for roles whose quota guarantees are not met",
         Obstacle::Refused => {
             return format!(
                 "declined by the framework; will be offered again in {:.1} s",
@@ -172,7 +176,7 @@ fn reason(verdict: &AgentsVerdict) -> String {
             );
         }
         Obstacle::Constraints => "excluded by the framework's offer constraints",
-        Obstacle::Kept => "kept for a framework that waits for a large offer",
+        Obstacle::Kept => "held back for another framework that waits for a large offer",
     };
     text.to_owned()
 }

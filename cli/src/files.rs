@@ -119,8 +119,8 @@ async fn open_file<'a>(
         }
     }
     Err(problem.unwrap_or_else(|| {
-        Failure::new(format!("{from:?} does not name a task and a file"))
-            .hint("write TASK:PATH, as in web:stdout")
+        Failure::new(format!("{from:?} is not of the form TASK:PATH"))
+            .hint("name a task and a file in its sandbox, for example web:stdout")
     }))
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn task<'t>(
     }
     let of = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
     Err(Failure::new(format!("the master knows no task {wanted:?}{of}"))
-        .hint("`mezzo ps --all` lists the tasks, also those that have ended"))
+        .hint("`mezzo ps --all` lists all tasks, including ended tasks"))
 }
 
 /// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
@@ -77,7 +77,7 @@ fn ambiguous(wanted: &str, several: &[&Task]) -> Failure {
         .map(|task| format!("{} (framework {})", task.task_id.value, task.framework_id.value))
         .collect();
     let failure = Failure::new(format!(
-        "{} active tasks are called {wanted:?}: {}{}",
+        "{} active tasks match {wanted:?}: {}{}",
         several.len(),
         ids.join(", "),
         if several.len() > ids.len() { ", …" } else { "" }
@@ -171,11 +171,8 @@ pub(crate) async fn agent(
     let agents = master.agents().await?.agents;
     let found = agents.into_iter().find(|agent| agent.agent_info.id.as_ref() == Some(agent_id));
     found.ok_or_else(|| {
-        Failure::new(format!(
-            "the agent {} of the task is not connected to the master",
-            agent_id.value
-        ))
-        .hint("the task's files are on that agent's machine; `mezzo agents` shows its state")
+        Failure::new(format!("the task's agent {} is not connected to the master", agent_id.value))
+            .hint("the task's files are on that agent's machine; `mezzo agents` shows its state")
     })
 }
 
@@ -269,10 +266,10 @@ fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, F
             several => {
                 let shown = several.iter().take(8).copied().collect::<Vec<_>>().join(", ");
                 return Err(Failure::new(format!(
-                    "{} {what}s are called {wanted:?}: {shown}",
+                    "{} {what}s match {wanted:?}: {shown}",
                     several.len()
                 ))
-                .hint("use the full id of one of these tasks"));
+                .hint(format!("use the full id of one of these {what}s")));
             }
         }
     }

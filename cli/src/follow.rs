@@ -133,9 +133,9 @@ async fn read(
 fn jump(expected: u64, offset: u64) -> Option<String> {
     match offset.checked_sub(expected) {
         Some(0) => None,
-        Some(lost) => {
-            Some(format!("{lost} bytes are missing: they were rotated away, or never written"))
-        }
+        Some(lost) => Some(format!(
+            "{lost} bytes of output are missing: log rotation deleted them, or they were never written"
+        )),
         None => Some("the file was truncated; reading it again".to_owned()),
     }
 }

@@ -38,8 +38,8 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let tasks = master.tasks().await?;
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
     if is_terminal(task.state()) {
-        return Err(Failure::new(format!("task {} has ended already", task.task_id.value))
-            .hint("`mezzo ps` lists the tasks that run"));
+        return Err(Failure::new(format!("task {} has already ended", task.task_id.value))
+            .hint("`mezzo ps` lists the running tasks"));
     }
     let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
     let answer = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
@@ -48,6 +48,6 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
 
 fn report_outcome(task: &str, answer: KillTaskResponse) -> Result<(), Failure> {
     let agent = answer.agent_id.map(|id| format!(" on agent {}", id.value)).unwrap_or_default();
-    note(&format!("ending task {task}{agent}"));
+    note(&format!("killing task {task}{agent}"));
     Ok(())
 }

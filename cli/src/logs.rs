@@ -129,9 +129,10 @@ async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Fa
         Ok(()) => Ok(()),
         Err(Interrupted::ReaderGone) => Err(Failure::broken_pipe()),
         Err(Interrupted::Write(error)) => Err(Failure::from(error)),
-        Err(Interrupted::Read(problem)) => {
-            Err(Failure::new(format!("the {path} of {} is incomplete: {problem}", task_id.value)))
-        }
+        Err(Interrupted::Read(problem)) => Err(Failure::new(format!(
+            "the output in {path} of task {} is incomplete: {problem}",
+            task_id.value
+        ))),
     }
 }
 

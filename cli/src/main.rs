@@ -114,7 +114,7 @@ fn start_again() -> Failure {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
     };
-    Failure::from_error("could not restart", &error)
+    Failure::from_error("could not re-execute mezzo to restart it", &error)
 }
 
 async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {

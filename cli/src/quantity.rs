@@ -9,7 +9,7 @@ pub(crate) fn parse_amount(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(amount) if amount.is_finite() && amount > 0.0 => Ok(amount),
         Ok(_) => Err("the amount must be greater than zero".to_owned()),
-        Err(_) => Err("not a number, such as 0.5".to_owned()),
+        Err(_) => Err("expected a number, such as 0.5".to_owned()),
     }
 }
 
@@ -27,12 +27,9 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         _ => return Err(format!("unknown unit {unit:?}; use ms, s, m, h or d")),
     };
     let number: f64 =
-        number.trim().parse().map_err(|_| "not a time, such as 30s or 5m".to_owned())?;
+        number.trim().parse().map_err(|_| "expected a duration, such as 30s or 5m".to_owned())?;
     Duration::try_from_secs_f64(number * seconds).ok().filter(|time| !time.is_zero()).ok_or_else(
-        || {
-            "the time is out of bounds: it must be greater than zero and less than 2^64 seconds"
-                .to_owned()
-        },
+        || "the duration must be greater than zero and less than 2^64 seconds".to_owned(),
     )
 }
 
@@ -113,11 +110,11 @@ mod tests {
         }
         for (text, part) in [
             ("5y", "unknown unit \"y\""),
-            ("", "not a time"),
-            ("s", "not a time"),
+            ("", "expected a duration"),
+            ("s", "expected a duration"),
             ("0s", "greater than zero"),
             ("-1s", "greater than zero"),
-            ("99999999999999999999999d", "bounds"),
+            ("99999999999999999999999d", "less than 2^64 seconds"),
         ] {
             let error = parse_duration(text).expect_err(text);
             assert!(error.contains(part), "{text}: {error}");

@@ -53,7 +53,7 @@ pub(crate) fn obstacle(agents: &[Agent], demand: &Demand) -> String {
     let active: Vec<&Agent> =
         agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();
     if active.is_empty() {
-        return "no agent takes tasks".to_owned();
+        return "no agent is active".to_owned();
     }
     let wanted = [
         ("cpus", "CPUs", demand.cpus),
@@ -76,7 +76,7 @@ pub(crate) fn obstacle(agents: &[Agent], demand: &Demand) -> String {
         |agent: &&&Agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name));
     match active.iter().find(is_large_enough) {
         None => "no agent is large enough".to_owned(),
-        Some(_) => "the agents that are large enough are in use".to_owned(),
+        Some(_) => "all agents that are large enough are busy".to_owned(),
     }
 }
 
@@ -111,11 +111,11 @@ mod tests {
     #[test]
     fn reports_whether_any_agent_is_large_enough() {
         for (agents, sentence) in [
-            (vec![], "no agent takes tasks"),
+            (vec![], "no agent is active"),
             (vec![agent(1.0, 999.0)], "no agent has 1.5 CPUs: the largest has 1"),
             (vec![agent(2.0, 32.0)], "no agent has 64 MB of memory: the largest has 32"),
             (vec![agent(2.0, 32.0), agent(1.0, 64.0)], "no agent is large enough"),
-            (vec![agent(2.0, 64.0)], "the agents that are large enough are in use"),
+            (vec![agent(2.0, 64.0)], "all agents that are large enough are busy"),
         ] {
             assert_eq!(obstacle(&agents, &DEMAND), sentence);
         }

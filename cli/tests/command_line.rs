@@ -38,7 +38,9 @@ fn unreachable_master_error_shows_address_and_hint() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         assert_eq!(text(&output.stdout), "", "{arguments:?}");
         let stderr = text(&output.stderr);
-        let first = format!("error: no master answers at {address}; `mezzo dev` starts one\n");
+        let first = format!(
+            "error: no master answers at {address}; to start a local cluster, run `mezzo dev`\n"
+        );
         assert!(stderr.starts_with(&first), "{arguments:?}: {stderr}");
         assert!(stderr.contains("Connection refused"), "{arguments:?}: {stderr}");
         assert!(stderr.contains("hint: --master HOST:PORT[,HOST:PORT...]"), "{stderr}");

@@ -36,7 +36,9 @@ pub enum DecodeError {
     Malformed { reason: String },
     #[error("messages are nested more than {limit} deep")]
     TooDeep { limit: usize },
-    #[error("the message would take more than {limit} bytes of memory; send less at a time")]
+    #[error(
+        "the decoded message would take more than {limit} bytes of memory; split it into smaller requests"
+    )]
     TooLarge { limit: usize },
     /// Required fields are missing. `fields` holds their paths, such as `accept.offer_ids[2].value`.
     #[error("Missing required fields: {}", .fields.join(", "))]

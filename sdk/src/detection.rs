@@ -29,7 +29,7 @@ impl Detector {
         let inner = election::Detector::with_settings(text, settings)
             .map_err(|error| unreadable(server, error))?;
         if let (ServerKind::Agent, Locator::ZooKeeper(url)) = (server, inner.locator()) {
-            let problem = "masters are announced in ZooKeeper, agents are not";
+            let problem = "zk:// works only for masters, not for agents";
             return Err(ConnectError::Address { server, address: url.to_string(), problem });
         }
         Ok(Detector { server, inner, identity: Identity::default() })
@@ -144,7 +144,7 @@ mod tests {
         refused(ServerKind::Master, &vec!["a"; 65].join(","), "more than 64");
         refused(ServerKind::Master, "file://relative", "must be absolute");
         refused(ServerKind::Master, "zk://me:pw@a", "the path is missing");
-        refused(ServerKind::Agent, "zk://me:hunter2@a/m", "agents are not");
+        refused(ServerKind::Agent, "zk://me:hunter2@a/m", "only for masters");
         let error =
             Detector::parse(ServerKind::Agent, "zk://me:hunter2@a/m").expect_err("no agents");
         assert!(!format!("{error} {error:?}").contains("hunter2"));

@@ -110,7 +110,7 @@ pub enum ConnectError {
 
 fn next_step(server: ServerKind) -> &'static str {
     match server {
-        ServerKind::Master => "; `mezzo dev` starts one",
+        ServerKind::Master => "; to start a local cluster, run `mezzo dev`",
         ServerKind::Agent => "",
     }
 }
@@ -266,7 +266,9 @@ pub enum OperatorError {
     },
 
     /// The response lacks the expected field.
-    #[error("the {server} at {address} answered {call} without a {missing} part")]
+    #[error(
+        "the {server} at {address} answered {call}, but the response lacks the field {missing}"
+    )]
     Incomplete {
         /// The kind of server.
         server: ServerKind,

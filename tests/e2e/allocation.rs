@@ -64,7 +64,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let row = explain(&cluster, &["agent", agent]);
     assert_eq!(
         (&row["framework"], &row["reason"]),
-        (&framework.as_str().into(), &"nothing is free on this agent".into())
+        (&framework.as_str().into(), &"this agent has no free resources".into())
     );
     assert_eq!(row["dominant_share"], 1.0, "offered resources should count towards the share");
 

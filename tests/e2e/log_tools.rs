@@ -190,7 +190,7 @@ async fn task_survives_master_restore_from_backup() {
     probe.until_running("runs").await;
     let file = cluster.directory().join("backup").display().to_string();
     let (code, text) = said(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
-    assert!(code == Some(0) && text.contains("holds cluster"), "{text}");
+    assert!(code == Some(0) && text.contains("a backup of cluster"), "{text}");
     cluster.kill_master().expect("the master should be killed");
 
     let work_dir = cluster.master_work_dir().display().to_string();

@@ -117,7 +117,7 @@ fn parse_amounts(text: &str) -> Result<Amounts, String> {
             return Err(malformed());
         }
         if amounts.insert(name.trim().to_owned(), amount).is_some() {
-            return Err(format!("`{}` is named twice", name.trim()));
+            return Err(format!("resource `{}` is listed more than once", name.trim()));
         }
     }
     Ok(Amounts(amounts))

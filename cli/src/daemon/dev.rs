@@ -310,8 +310,8 @@ fn welcome(
         .map(|(name, value)| format!("  export MEZZO_{}='{value}'\n", name.to_uppercase()))
         .collect::<String>();
     format!(
-        "a cluster runs on this machine: master {master}, agent {agent}, data in {}\n\
-         Ctrl-C ends it and all its tasks. In another terminal{whose}:\n\n\
+        "a cluster is running on this machine: master {master}, agent {agent}, data in {}\n\
+         Ctrl-C stops the cluster and all its tasks. In another terminal{whose}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \
          mezzo run --detach --name sleeper -- sleep 1000\n  \

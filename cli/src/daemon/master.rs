@@ -168,7 +168,10 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
 async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<(), Failure> {
     init_logging(log_level.as_deref()).map_err(|error| Failure::of(&error))?;
     if let Err(error) = mezzo_agent_sys::free_memory_last() {
-        tracing::warn!(%error, "if this master is killed, the other masters will take longer to notice");
+        tracing::warn!(
+            %error,
+            "could not start the helper process mezzo-memory; failover will be slower if this master is killed"
+        );
     }
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut interrupts = Interrupts::listen()?;

@@ -110,7 +110,7 @@ pub(crate) async fn frameworks(
     if let Some(FrameworksCommand::Remove { framework }) = &arguments.order {
         let value = find::framework_id(&master, framework).await?;
         master.teardown(v1::FrameworkId { value: value.clone() }).await?;
-        note(&format!("framework {value} is removed; its tasks are being ended"));
+        note(&format!("framework {value} is removed; its tasks are being killed"));
         return Ok(());
     }
     let (frameworks, tasks) = tokio::try_join!(master.frameworks(), master.tasks())?;

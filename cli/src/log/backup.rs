@@ -75,7 +75,7 @@ pub(super) fn of_stopped(work_dir: &Path, path: &Path) -> Result<(), Failure> {
 fn done(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
     let BackupHeader { cluster_id, index, .. } = header;
     print_text(&format!(
-        "{} holds cluster {cluster_id} up to entry {index} of its log\n",
+        "wrote {}: a backup of cluster {cluster_id} up to log entry {index}\n",
         path.display()
     ))
 }
@@ -84,7 +84,7 @@ pub(super) fn restore(file: &Path, work_dir: &Path) -> Result<(), Failure> {
     let header = mezzo_master::restore(file, work_dir).map_err(|error| Failure::of(&error))?;
     let dir = work_dir.display();
     print_text(&format!(
-        "{dir} holds cluster {} up to entry {} of its log; what was decided later is lost\n\
+        "restored cluster {} up to log entry {} into {dir}; later changes are lost\n\
          next: `mezzo master --work-dir {dir}`, without --initial-cluster\n\
          then, on each other host, with an empty work directory: `mezzo master join HOST:PORT`\n",
         header.cluster_id, header.index

@@ -174,14 +174,14 @@ fn verify(place: &WorkDir) -> Result<(), Failure> {
     let summary = stored.summary();
     if faults.is_empty() {
         return print_text(&format!(
-            "sound: the log up to entry {}, {} agents, {} frameworks, {} tasks\n",
+            "no problems found: the log ends at entry {}; {} agents, {} frameworks, {} tasks\n",
             summary.last_index, summary.agents, summary.frameworks, summary.tasks
         ));
     }
-    let lines: String = faults.iter().map(|fault| format!("wrong: {fault}\n")).collect();
+    let lines: String = faults.iter().map(|fault| format!("problem: {fault}\n")).collect();
     print_text(&lines)?;
     let count = faults.len();
     let what = if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };
-    Err(Failure::new(format!("{what} with the records in {}", place.work_dir.display()))
+    Err(Failure::new(format!("found {what} in the master's store in {}", place.work_dir.display()))
         .hint(stored.remedy()))
 }

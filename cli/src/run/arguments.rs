@@ -204,7 +204,9 @@ impl RunArguments {
 
 fn parse_memory(text: &str) -> Result<f64, String> {
     match parse_amount(text)? {
-        amount if amount < MEMORY_MIN => Err(format!("a task needs at least {MEMORY_MIN} MB")),
+        amount if amount < MEMORY_MIN => {
+            Err(format!("a task needs at least {MEMORY_MIN} MB of memory"))
+        }
         amount => Ok(amount),
     }
 }

@@ -326,7 +326,11 @@ mod tests {
         batch.place(&offer(1.0));
         batch.launch_unanswered(["t.0"]);
         assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Transition::None);
-        assert_eq!(batch.update(&unknown), Transition::Over(0), "it was there, and is lost");
+        assert_eq!(
+            batch.update(&unknown),
+            Transition::Over(0),
+            "a confirmed task that becomes unknown has ended"
+        );
     }
 
     #[test]

@@ -10,11 +10,11 @@ pub(crate) struct ContainerArguments {
     #[arg(long)]
     pub(crate) image: Option<String>,
 
-    /// Ask the registry for the current version even if the agent has an image of this name.
+    /// Check the registry for a newer version even if the agent already has the image.
     #[arg(long, requires = "image")]
     always_pull: bool,
 
-    /// Secret from the agent's --secrets that is a Docker configuration file with credentials for the registry.
+    /// Name of a secret in the agent's --secrets that holds registry credentials, as a Docker configuration file.
     #[arg(long, value_name = "SECRET", requires = "image")]
     pull_secret: Option<String>,
 

@@ -82,8 +82,8 @@ async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
         .find(|task| !is_terminal(task.state()) && batch.has(&task.task_id.value));
     match taken.map(|task| &task.task_id.value) {
         None => Ok(()),
-        Some(id) => Err(Failure::new(format!("a task with the id {id:?} runs already"))
-            .hint(format!("choose another --name, or end it with `mezzo kill {id}`"))),
+        Some(id) => Err(Failure::new(format!("a task with the id {id:?} is already running"))
+            .hint(format!("choose another --name, or stop that task with `mezzo kill {id}`"))),
     }
 }
 

@@ -97,7 +97,9 @@ impl<'r> Runner<'r> {
             }
             Ok(Over::Detached) => self.leave().await,
             Ok(Over::GivenUp(code)) => {
-                warn("no longer waiting; the master will kill any tasks that are still running");
+                warn(
+                    "exiting without waiting; the master will kill any tasks that are still running",
+                );
                 self.teardown().await;
                 Ok(code)
             }
@@ -134,7 +136,7 @@ impl<'r> Runner<'r> {
                 () = sleep_until(self.timeout_at.unwrap_or(far)),
                     if self.timeout_at.is_some() && self.ending_with.is_none() =>
                 {
-                    note("the time is up (--timeout); stopping the task");
+                    note("--timeout has expired; stopping the task");
                     self.end_tasks(TIMED_OUT).await;
                 }
                 () = sleep_until(self.explain_at), if self.batch.is_waiting() => {
@@ -336,7 +338,10 @@ impl<'r> Runner<'r> {
     async fn leave(&mut self) -> Result<u8, Failure> {
         let unattended = self.framework.clone().unattended();
         if let Err(error) = self.calls.update_framework(unattended, Vec::new(), None).await {
-            warn(&format!("the framework will stay registered after its tasks end: {error}"));
+            warn(&format!(
+                "could not mark the framework for automatic removal; it will stay registered after its \
+                 tasks end: {error}"
+            ));
         }
         // An unacknowledged update would delay the task's later updates.
         if let Err(error) = self.events.settle().await {

@@ -54,7 +54,7 @@ impl Shortage {
         }
         if self.seen.len() > LISTED {
             text.push_str(&format!(
-                "\n  and insufficient offers from {} more",
+                "\n  and insufficient offers from {} more agents",
                 self.seen.len() - LISTED
             ));
         }
@@ -120,6 +120,8 @@ mod tests {
         for n in 0..20 {
             shortage.note(&offer(&format!("node{n:02}"), 1.0));
         }
-        assert!(shortage.explain(1, DEMAND).ends_with("and insufficient offers from 12 more"));
+        assert!(
+            shortage.explain(1, DEMAND).ends_with("and insufficient offers from 12 more agents")
+        );
     }
 }

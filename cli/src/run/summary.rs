@@ -58,7 +58,7 @@ impl Summary {
     pub(crate) fn line(&self) -> String {
         let mut text = format!("{} tasks: {} finished", self.tasks, self.finished);
         for (count, word) in
-            [(self.failed, "failed"), (self.killed, "killed"), (self.other, "not run to an end")]
+            [(self.failed, "failed"), (self.killed, "killed"), (self.other, "lost or not started")]
         {
             if count > 0 {
                 text.push_str(&format!(", {count} {word}"));
@@ -106,7 +106,7 @@ mod tests {
         let summary = Summary::new(6, all.iter(), Duration::from_millis(2500));
         assert_eq!(
             summary.line(),
-            "6 tasks: 2 finished, 1 failed, 1 killed, 2 not run to an end in 2.50 s, 2.0 tasks/s\n"
+            "6 tasks: 2 finished, 1 failed, 1 killed, 2 lost or not started in 2.50 s, 2.0 tasks/s\n"
         );
         let json = serde_json::to_value(&summary).expect("json");
         assert_eq!((&json["other"], &json["seconds"]), (&2.into(), &2.5.into()));

@@ -96,8 +96,8 @@ impl Refusal {
             (None, protocol, port) => {
                 let port = port.map_or_else(String::new, |port| format!(" port {port}"));
                 let call = match self.call {
-                    "bind-ephemeral" => "bind without a port, which got",
-                    "listen" => "listen without bind,",
+                    "bind-ephemeral" => "bind to the kernel-chosen",
+                    "listen" => "listen without bind on",
                     call => call,
                 };
                 let protocol = protocol.as_deref().unwrap_or_default();
@@ -106,9 +106,9 @@ impl Refusal {
             }
         };
         let outcome = match (self.enforced, self.call) {
-            (true, "listen") => "nothing from outside reaches it",
+            (true, "listen") => "incoming connections are dropped",
             (true, _) => "refused",
-            (false, _) => "allowed, and only reported",
+            (false, _) => "allowed because the policy is not enforced",
         };
         let value = format!(
             "{} ago: {what} by {} (pid {}): {outcome}",
@@ -149,13 +149,13 @@ mod tests {
             ),
             (
                 line(false, port(Way::BindEphemeral, 40_000)),
-                "7s ago: bind without a port, which got tcp/ipv4 port 40000 by nginx (pid 12): \
-                 allowed, and only reported",
+                "7s ago: bind to the kernel-chosen tcp/ipv4 port 40000 by nginx (pid 12): \
+                 allowed because the policy is not enforced",
             ),
             (
                 line(true, port(Way::Listen, 0)),
-                "7s ago: listen without bind, tcp by nginx (pid 12): nothing from outside \
-                 reaches it",
+                "7s ago: listen without bind on tcp by nginx (pid 12): incoming connections \
+                 are dropped",
             ),
             (
                 line(

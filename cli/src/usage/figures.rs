@@ -340,7 +340,7 @@ mod tests {
                 ..KernelStatistics::default()
             };
             let mut measured = measured("c1", timestamp, timestamp, 100, 0);
-            let statistics = measured.statistics.as_mut().expect("there are some");
+            let statistics = measured.statistics.as_mut().expect("the fixture has statistics");
             (statistics.mem_total_bytes, statistics.mem_limit_bytes) =
                 (Some(1023 << 20), Some(1023 << 20));
             statistics.threads = Some(999);

@@ -270,7 +270,7 @@ impl master::operator_server::Operator for FakeOperator {
     type ListStream = tokio_stream::Empty<Result<master::Response, Status>>;
 
     async fn list(&self, _: Request<master::Call>) -> Result<Response<Self::ListStream>, Status> {
-        Err(Status::unimplemented("as a master of an older release"))
+        Err(Status::unimplemented("unimplemented, as in older masters"))
     }
 
     async fn kill_task(
@@ -284,7 +284,7 @@ impl master::operator_server::Operator for FakeOperator {
         &self,
         _: Request<master::IssueAgentTokenRequest>,
     ) -> Result<Response<master::IssueAgentTokenResponse>, Status> {
-        Err(Status::unimplemented("as a master of an older release"))
+        Err(Status::unimplemented("unimplemented, as in older masters"))
     }
 
     type SubscribeStream = tokio_stream::Empty<Result<master::Event, Status>>;

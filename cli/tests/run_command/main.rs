@@ -32,7 +32,8 @@ async fn finish(child: Child) -> (Option<i32>, String, String) {
 fn interrupt(child: &Child) {
     let pid = i32::try_from(child.id().expect("it runs")).expect("a pid");
     let pid = nix::unistd::Pid::from_raw(pid);
-    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("it can be signalled");
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT)
+        .expect("the process should accept the signal");
 }
 
 fn launched(seen: &Seen) -> Option<TaskInfo> {
@@ -150,7 +151,7 @@ async fn the_time_limit_kills_the_task() {
     let child = start(&cluster, &["--timeout", "10ms", "--", "sleep"]);
     let (status, _, stderr) = finish(child).await;
     assert_eq!(status, Some(124), "{stderr}");
-    assert!(stderr.contains("the time is up"), "{stderr}");
+    assert!(stderr.contains("--timeout has expired"), "{stderr}");
 }
 
 #[tokio::test]

@@ -22,7 +22,9 @@ pub enum JsonError {
     Base64 { path: String, reason: String },
     #[error("field '{path}': messages are nested more than {limit} deep")]
     TooDeep { path: String, limit: usize },
-    #[error("the message would take more than {limit} bytes of memory; send less at a time")]
+    #[error(
+        "the decoded message would take more than {limit} bytes of memory; split it into smaller requests"
+    )]
     TooLarge { limit: usize },
     /// Required fields are missing. `fields` holds their paths.
     #[error("Missing required fields: {}", .fields.join(", "))]

@@ -371,7 +371,7 @@ mod writing {
 
     #[test]
     fn a_deprecated_field_is_written_when_set() {
-        #[expect(deprecated, reason = "it is what is tested")]
+        #[expect(deprecated, reason = "this test covers the deprecated field")]
         let info = FrameworkInfo { role: Some("r".to_owned()), ..Default::default() };
         assert!(to_string(&info).contains(r#""role":"r""#));
     }

@@ -146,7 +146,7 @@ class Subscription(unittest.TestCase):
         driver = self.driver(checkpoint=False)
         self.accept().close()
         self.assertEqual(self.executor.next(), ("shutdown",))
-        with self.assertRaisesRegex(Ended, "the framework does not checkpoint"):
+        with self.assertRaisesRegex(Ended, "the framework has checkpointing disabled"):
             driver.join(WAIT_S)
 
     def test_shuts_down_after_recovery_timeout(self):

@@ -86,7 +86,7 @@ impl Connection {
             let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown) else {
                 let reason = match shutdown {
                     true => "the agent requested a shutdown and disconnected".to_owned(),
-                    false => format!("{reason}, and its framework does not checkpoint"),
+                    false => format!("{reason}, and the framework has checkpointing disabled"),
                 };
                 if self.shut_down(shutdown).await.is_none() {
                     return;
@@ -179,7 +179,7 @@ impl Connection {
             Err(TrySendError::Full(())) => {
                 let waiting = self.events.max_capacity();
                 return Some(SessionEnd::Lost(format!(
-                    "{waiting} events were waiting for the executor"
+                    "the executor reads events too slowly: {waiting} were queued"
                 )));
             }
         };

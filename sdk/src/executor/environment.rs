@@ -35,7 +35,7 @@ pub struct Environment {
 #[non_exhaustive]
 pub enum EnvironmentError {
     /// A required variable is not set.
-    #[error("{name} is not set: executors are started by an agent, which sets it")]
+    #[error("{name} is not set; an executor must be started by an agent")]
     Missing {
         /// The variable.
         name: &'static str,

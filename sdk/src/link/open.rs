@@ -171,7 +171,7 @@ impl Finder {
                 }
                 Ok(Received::Outcome(_)) => {}
                 Err(Broken::Lost(_)) => {
-                    let message = "the stream ended before the answer".to_owned();
+                    let message = "the stream ended before SUBSCRIBE was answered".to_owned();
                     return Err(OpenError::Failed(not_ready(target.clone(), message)));
                 }
                 Err(Broken::Fatal(error)) => return Err(OpenError::Failed(at(target, error))),

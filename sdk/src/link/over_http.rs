@@ -65,7 +65,9 @@ async fn refusal(target: &Target, path: &str, reply: Reply) -> OpenError {
     match code {
         StatusCode::SERVICE_UNAVAILABLE => not_ready(target, message),
         // A Mesos master answers 404 while it is still starting.
-        StatusCode::NOT_FOUND => not_ready(target, format!("it has no {path}: {message}")),
+        StatusCode::NOT_FOUND => {
+            not_ready(target, format!("it does not serve {path} (404): {message}"))
+        }
         _ => OpenError::Failed(ConnectError::Refused {
             server: target.server,
             address: target.address.clone(),
@@ -109,7 +111,7 @@ impl<A: Api> Incoming<A> {
                 // Cancel-safe: an outcome is either received or still in the queue.
                 outcome = self.outcomes.recv() => return match outcome {
                     Some(outcome) => Ok(Received::Outcome(outcome)),
-                    None => Err(Broken::Lost("the connection for calls broke".to_owned())),
+                    None => Err(Broken::Lost("the HTTP connection used for sending calls broke".to_owned())),
                 },
                 () = sleep_until(closing.unwrap_or_else(Instant::now)), if closing.is_some() => {
                     return Err(closed::<A>());

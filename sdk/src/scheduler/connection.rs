@@ -114,7 +114,7 @@ impl Connection {
                 step = session.step(&mut self.commands) => step,
                 // Cancel-safe: `moved` is pinned outside the loop, so it keeps its progress.
                 () = &mut moved => {
-                    return SessionEnd::Lost("another master is announced as the leader".to_owned());
+                    return SessionEnd::Lost("ZooKeeper names another master as the leader".to_owned());
                 }
                 () = self.events.closed() => return SessionEnd::Unwanted,
             };
@@ -154,7 +154,7 @@ impl Connection {
             Ok(()) => None,
             Err(TrySendError::Closed(_)) => Some(SessionEnd::Unwanted),
             Err(TrySendError::Full(_)) => Some(SessionEnd::Lost(format!(
-                "{} events were waiting for the framework",
+                "the framework reads events too slowly: {} were queued",
                 self.events.max_capacity()
             ))),
         }

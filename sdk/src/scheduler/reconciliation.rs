@@ -91,7 +91,8 @@ mod tests {
         let start = Instant::now();
         assert!(Reconciliation::of([], start).is_none());
         let tasks = ["a", "b", "c"].map(|id| (task(id), None));
-        let mut reconciliation = Reconciliation::of(tasks, start).expect("something to ask");
+        let mut reconciliation =
+            Reconciliation::of(tasks, start).expect("the task list is not empty");
         assert_eq!(reconciliation.due(), start);
         assert_eq!(asked(&reconciliation), ["a", "b", "c"]);
         let mut longest = Duration::ZERO;
@@ -113,7 +114,8 @@ mod tests {
     #[test]
     fn splits_many_tasks_into_batches() {
         let tasks = (0..BATCH + 1).map(|n| (task(&n.to_string()), None));
-        let reconciliation = Reconciliation::of(tasks, Instant::now()).expect("something to ask");
+        let reconciliation =
+            Reconciliation::of(tasks, Instant::now()).expect("the task list is not empty");
         let calls = reconciliation.calls();
         let sizes = Vec::from_iter(
             calls.iter().map(|call| call.reconcile.as_ref().expect("body").tasks.len()),

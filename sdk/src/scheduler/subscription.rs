@@ -63,7 +63,7 @@ impl Subscription {
     }
 
     /// Returns the framework's roles. Without `MULTI_ROLE`, the single role is in `role`.
-    #[expect(deprecated, reason = "it is the field of frameworks with one role")]
+    #[expect(deprecated, reason = "frameworks without MULTI_ROLE still use `role`")]
     fn roles(&self) -> Vec<String> {
         let multi = v1::framework_info::capability::Type::MultiRole as i32;
         match self.framework.capabilities.iter().any(|known| known.r#type == Some(multi)) {

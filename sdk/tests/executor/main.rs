@@ -163,10 +163,10 @@ async fn shuts_down_on_disconnect_without_checkpointing() {
         let ended = events.next().await.expect_err("over");
         assert_eq!(
             ended.to_string(),
-            "the executor must shut down: the agent closed the stream, and its framework does \
-             not checkpoint"
+            "the executor must shut down: the agent closed the stream, and the framework has \
+             checkpointing disabled"
         );
-        assert_eq!(events.next().await, Err(ended), "it stays over");
+        assert_eq!(events.next().await, Err(ended), "later calls return the same error");
         let error = calls.message(Vec::new()).await.expect_err("over");
         assert_eq!(error, CallError::Ended { call: "MESSAGE" });
     }

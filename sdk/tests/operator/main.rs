@@ -253,7 +253,9 @@ async fn reports_refusals_and_incomplete_responses() {
     let (address, _) = start(Vec::new()).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
     let error = master.health().await.expect_err("nothing in it");
-    let expected = format!("the master at {address} answered GET_HEALTH without a get_health part");
+    let expected = format!(
+        "the master at {address} answered GET_HEALTH, but the response lacks the field get_health"
+    );
     assert_eq!(error.to_string(), expected);
     let error = master.kill_task(v1::TaskId::default(), None, None).await.expect_err("not Mesos'");
     assert_eq!(

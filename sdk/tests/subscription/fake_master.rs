@@ -151,7 +151,7 @@ pub async fn start_pointing_to(leader: &str) -> String {
         (StatusCode::TEMPORARY_REDIRECT, [("location", location)]).into_response()
     };
     let status = move || async move {
-        let mut status = Status::unavailable("another one leads");
+        let mut status = Status::unavailable("another master is the leader");
         status.metadata_mut().insert("mezzo-leader", leader.parse().expect("ASCII"));
         status.into_http::<Body>()
     };

@@ -87,7 +87,7 @@ async fn unreachable_error_names_address_and_next_step() {
         let error = scheduler(&address, transport).start().await.expect_err("nobody there");
         assert_eq!(
             error.to_string(),
-            format!("no master answers at {address}; `mezzo dev` starts one")
+            format!("no master answers at {address}; to start a local cluster, run `mezzo dev`")
         );
         assert!(error.is_temporary());
     }
@@ -280,7 +280,7 @@ async fn retries_unavailable_master_until_refused() {
             ended.to_string(),
             "the master refused to renew the subscription with 403: the framework has been removed"
         );
-        assert_eq!(events.next().await, Err(ended), "it stays over");
+        assert_eq!(events.next().await, Err(ended), "later calls return the same error");
     }
 }
 
@@ -353,7 +353,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         }
         match events.next().await {
             Ok(Event::Disconnected { reason }) => {
-                assert_eq!(reason, "4 events were waiting for the framework");
+                assert_eq!(reason, "the framework reads events too slowly: 4 were queued");
             }
             other => panic!("{other:?}"),
         }

@@ -145,7 +145,7 @@ class Connection(Generic[E]):
             headers["Mesos-Stream-Id"] = self._stream_id
         with self._lock:
             if self._closed:
-                raise Disconnected(f"there is no connection to the {self._server} for {name}")
+                raise Disconnected(f"cannot send {name}: not connected to the {self._server}")
             try:
                 status, text = self._post(call, headers)
             except (OSError, http.client.HTTPException) as error:

@@ -34,7 +34,7 @@ class Environment:
             value = optional(name)
             if value is None:
                 raise EnvironmentVariableError(
-                    f"{name} is not set: executors are started by an agent, which sets it"
+                    f"{name} is not set; an executor must be started by an agent"
                 )
             return value
 

@@ -135,7 +135,7 @@ class ExecutorDriver(Driver):
         with self._lock:
             connection = self._connection if self._subscribed else None
         if connection is None:
-            raise Disconnected("there is no connection to the agent for MESSAGE")
+            raise Disconnected("cannot send MESSAGE: not connected to the agent")
         connection.call("MESSAGE", call.SerializeToString())
 
     def stop(self) -> None:
@@ -159,7 +159,7 @@ class ExecutorDriver(Driver):
                 if self._shutdown_requested:
                     raise Ended("the agent requested a shutdown and disconnected")
                 if not self.environment.checkpoint:
-                    raise Ended(f"{reason}, and the framework does not checkpoint")
+                    raise Ended(f"{reason}, and the framework has checkpointing disabled")
                 self._executor.disconnected(self, reason)
                 deadline = time.monotonic() + self.environment.recovery_timeout
         except MezzoError:
@@ -260,7 +260,7 @@ class ExecutorDriver(Driver):
                 self._updates.pop(status.uuid, None)
             raise
         except Disconnected as error:
-            _log.debug("kept for the next subscription: %s", error)
+            _log.debug("could not send an update; it will be resent after reconnecting: %s", error)
 
     def _try_send_update(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
         try:

@@ -41,14 +41,16 @@ def check(connection: socket.socket) -> None:
         if user is not None:
             break
         if time.monotonic() + pause > deadline:
-            raise PermissionError("it has not accepted the connection, so its user is not known")
+            raise PermissionError(
+                "the server has not accepted the connection, so its user cannot be checked"
+            )
         time.sleep(pause)
         pause *= 2
     if user not in _trusted_users():
         name = _name(user)
         raise PermissionError(
-            f"it runs as user {name}, who is not known to run servers, so it may have taken the"
-            f" server's port: end it, or set {_MASTER_USER}={name} if that user runs your server"
+            f"the program on that port runs as user {name}, who is not trusted to run servers;"
+            f" stop that program, or set {_MASTER_USER}={name} if that user runs your server"
         )
 
 

@@ -416,7 +416,7 @@ class SchedulerDriver(Driver):
         with self._lock:
             connection = self._connection
         if connection is None or not self._framework.HasField("id"):
-            raise Disconnected(f"there is no connection to the master for {name}")
+            raise Disconnected(f"cannot send {name}: not connected to the master")
         call.framework_id.CopyFrom(self._framework.id)
         connection.call(name, call.SerializeToString())
 

@@ -63,8 +63,8 @@ impl Master {
             Err(status) if status.code() == Code::Unimplemented => {
                 return Err(refused(
                     501,
-                    "its release is too old to issue tokens for agents, and agents must not see your credentials; upgrade \
-                     the masters",
+                    "this master is too old to issue agent tokens, and your own credentials are never sent to agents; \
+                     upgrade the masters",
                 ));
             }
             Err(status) => return Err(self.failed(CALL, status)),
