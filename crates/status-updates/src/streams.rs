@@ -82,6 +82,9 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
 
     /// Queues an update, and creates its stream if needed.
     ///
+    /// A terminal update brings the next retry forward. Each retry carries the latest state, so the receiver learns of the end within the
+    /// first retry interval, even if it never acknowledges the update in flight.
+    ///
     /// # Errors
     /// The stream already has a different terminal update.
     pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<Pushed, PushError> {
@@ -97,8 +100,20 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         stream.queue.push_back(update);
         if stream.queue.len() == 1 {
             self.send_first(now, &key);
+        } else if stream.ending {
+            self.retry_soon(now, key);
         }
         Ok(Pushed::Queued)
+    }
+
+    fn retry_soon(&mut self, now: Now, key: K) {
+        let Some(stream) = self.streams.get_mut(&key) else { return };
+        let soon = now.plus(self.backoff.first);
+        if let Some(due) = stream.due_ns.filter(|due| *due > soon) {
+            stream.due_ns = Some(soon);
+            self.timers.remove(&(due, key.clone()));
+            self.timers.insert((soon, key));
+        }
     }
 
     /// Acknowledges the update with this uuid and sends the next update.

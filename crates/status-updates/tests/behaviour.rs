@@ -74,6 +74,21 @@ fn retry_delay_doubles_up_to_ten_minutes_and_resets_per_update() {
     assert_eq!(streams.poll_timeout(), Some(now.plus(Duration::from_secs(10))));
 }
 
+/// Regression test: a framework that acknowledged nothing delayed a drain by up to ten minutes.
+#[test]
+fn terminal_update_brings_the_next_retry_forward() {
+    let mut streams = connected();
+    streams.push(START, "a", update(1)).unwrap();
+    let mut now = START;
+    for _ in 0..5 {
+        now = Now { mono_ns: streams.poll_timeout().unwrap(), ..now };
+        streams.handle_timeout(now);
+    }
+    streams.push(now, "a", ending(2)).unwrap();
+    assert_eq!(sent(&mut streams), [1; 6]);
+    assert_eq!(streams.poll_timeout(), Some(now.plus(Duration::from_secs(10))));
+}
+
 #[test]
 fn sends_nothing_while_disconnected_and_resends_on_reconnect() {
     let mut streams = connected();
