@@ -33,4 +33,4 @@ pub use rootfs::{
     Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
 };
 pub use signal::signal_name;
-pub use spec::{ContainerSpec, Workload};
+pub use spec::{ContainerSpec, Workload, short_principal};

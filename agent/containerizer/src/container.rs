@@ -21,6 +21,8 @@ pub(crate) const HOST_ROOTFS: &str = "/";
 #[derive(Clone, Debug)]
 pub struct Container {
     pub id: ContainerId,
+    /// Principal of the container's framework. Empty for an orphan, and if the framework has no principal.
+    pub principal: String,
     /// Resources and limits. After a restart of the agent only resources and GPUs are known.
     pub demand: Demand,
     pub cgroup: ContainerCgroup,

@@ -5,6 +5,7 @@ mod commands;
 mod escapes;
 mod executors;
 mod isolators;
+mod leftover_memory;
 mod sample_isolator;
 mod survival;
 

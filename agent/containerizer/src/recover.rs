@@ -150,6 +150,7 @@ fn find(
         let privileged = layer.as_ref().is_some_and(|layer| layer.is_privileged);
         shared.containers.insert(Container {
             id: id.clone(),
+            principal: record.map(|record| record.principal.clone()).unwrap_or_default(),
             demand: Demand { privileged, ..record.map(demand).unwrap_or_default() },
             cgroup,
             sandbox: sandbox.clone(),

@@ -7,7 +7,7 @@ mod table;
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{
-    ContainerEvent, ContainerSpec, Ending, Limitation, Observed, Workload,
+    ContainerEvent, ContainerSpec, Ending, Limitation, Observed, Workload, short_principal,
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::task_status::Reason;
@@ -69,7 +69,10 @@ impl Core {
                 self.executor_resources(key).iter().map(Resource::to_proto).collect()
             }
         };
-        let record = self.containers.record(id, &self.config.boot_id, resources)?;
+        let mut record = self.containers.record(id, &self.config.boot_id, resources)?;
+        if let Some(framework) = self.frameworks.info(&record.framework_id.as_str().into()) {
+            record.principal = short_principal(framework);
+        }
         Some(Change::PutContainer(Box::new(record)))
     }
 

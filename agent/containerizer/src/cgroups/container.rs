@@ -115,6 +115,18 @@ impl ContainerCgroup {
         files::read_number(&cgroup_dir.dir.join(file))
     }
 
+    /// Returns the bytes of shared memory that the container has allocated. Such memory can outlive the container.
+    pub fn shared_memory(&self) -> Result<u64, CgroupError> {
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        usage::shared_memory(&cgroup_dir.dir, cgroup_dir.version)
+    }
+
+    /// Returns the bytes of shared memory that all containers of the agent have allocated, including removed containers.
+    pub fn shared_memory_of_all(&self) -> Result<u64, CgroupError> {
+        let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
+        usage::shared_memory(dir.parent().unwrap_or(dir), *version)
+    }
+
     /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when the machine runs out
     /// of memory.
     pub fn set_oom_score(&self, score: u32) -> Result<(), CgroupError> {

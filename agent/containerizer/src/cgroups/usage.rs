@@ -116,6 +116,16 @@ pub(super) fn read_memory(
     Ok(())
 }
 
+/// Returns the bytes of shared memory (tmpfs files, memfds, System V segments) in the cgroup `dir` and below it. Removed
+/// child cgroups count too.
+pub(super) fn shared_memory(dir: &Path, version: Version) -> Result<u64, CgroupError> {
+    let key = match version {
+        Version::V1 => "total_shmem",
+        Version::V2 => "shmem",
+    };
+    Ok(files::keyed(&files::read(&dir.join("memory.stat"))?, key))
+}
+
 /// Reads a limit, and maps the kernel's values for "unlimited" to `u64::MAX`.
 fn limit(dir: &Path, file: &str) -> Result<u64, CgroupError> {
     let bytes = files::read_number(&dir.join(file))?;

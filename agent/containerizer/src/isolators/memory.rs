@@ -1,18 +1,26 @@
 //! `memory`: a soft limit at the request, and a hard limit. An OOM kill ends the container.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
 use mezzo_proto::v1;
 
+use super::leftover_memory::LeftoverMemory;
 use super::{BoxError, Breach, Demand, Isolator, Plan};
 use crate::Container;
-use crate::cgroups::{Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage};
+use crate::cgroups::{
+    ContainerCgroup, Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage,
+};
 use crate::host::memory::memory_mb;
 
 #[derive(Debug, Default)]
-pub struct MemoryIsolator;
+pub struct MemoryIsolator {
+    leftovers: Mutex<LeftoverMemory<ContainerCgroup>>,
+}
+
+/// The highest OOM score adjustment. The kernel kills processes with this score before all other processes.
+const KILL_FIRST: u32 = 1000;
 
 /// Headroom above the current usage when a limit is lowered.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -22,6 +30,24 @@ impl MemoryIsolator {
         MemoryLimits {
             soft_bytes: demand.memory_bytes().max(MIN_MEMORY_BYTES),
             hard_bytes: demand.memory_limit_bytes().map(|bytes| bytes.max(MIN_MEMORY_BYTES)),
+        }
+    }
+
+    fn leftovers(&self) -> MutexGuard<'_, LeftoverMemory<ContainerCgroup>> {
+        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, Container { principal, id, cgroup, .. }: &Container) {
+        self.leftovers().add(principal, id, cgroup.clone());
+    }
+
+    /// Returns whether the container may be holding memory that ended containers of its principal have allocated.
+    fn may_hold_leftovers(&self, Container { principal, cgroup, .. }: &Container) -> bool {
+        self.leftovers().is_over_limit(principal) && {
+            let total = cgroup.shared_memory_of_all().unwrap_or(u64::MAX);
+            let mut leftovers = self.leftovers();
+            leftovers.cap(principal, total);
+            leftovers.is_over_limit(principal)
         }
     }
 }
@@ -46,7 +72,11 @@ impl Isolator for MemoryIsolator {
         Ok(())
     }
 
-    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(&self, container: &Container, plan: &mut Plan) -> Result<(), BoxError> {
+        self.add(container);
+        if self.may_hold_leftovers(container) {
+            plan.process.oom_score_adj = KILL_FIRST;
+        }
         Ok(container.cgroup.set_memory(&Self::limits(&container.demand))?)
     }
 
@@ -95,20 +125,52 @@ impl Isolator for MemoryIsolator {
         }
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds = limits.hard_bytes.is_none_or(|limit| limit > requested);
-        let score = if exceeds { oom_score_adj(requested, machine_bytes()) } else { 0 };
-        // A wrong OOM score is no reason to fail the update, so only log the error.
-        if let Err(error) = cgroup.set_oom_score(score) {
-            tracing::warn!(
-                container = cgroup.id(),
-                %error,
-                "could not set the OOM score of an executor"
-            );
-        }
+        let score = match (self.may_hold_leftovers(container), exceeds) {
+            (true, _) => KILL_FIRST,
+            (false, true) => oom_score_adj(requested, machine_bytes()),
+            (false, false) => 0,
+        };
+        set_oom_score(cgroup, score);
         Ok(())
     }
 
     fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
         Ok(container.cgroup.read_memory(usage)?)
+    }
+
+    async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), BoxError> {
+        containers.iter().for_each(|container| self.add(container));
+        Ok(())
+    }
+
+    /// Records the shared memory that outlives the container. If its principal has left too much, the principal's other
+    /// containers become the first victims of the OOM killer.
+    async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
+        let Container { principal, id, cgroup, .. } = container;
+        // A launch that failed early may have no memory cgroup.
+        let bytes = cgroup.shared_memory().unwrap_or(0);
+        self.leftovers().remove(principal, id, bytes);
+        if bytes == 0 || !self.may_hold_leftovers(container) {
+            return Ok(());
+        }
+        let suspects = self.leftovers().take_suspects(principal);
+        if !suspects.is_empty() {
+            tracing::warn!(
+                principal,
+                containers = suspects.len(),
+                "ended tasks left shared memory behind; the other tasks of their principal \
+                 will be killed first if the machine runs out of memory"
+            );
+        }
+        suspects.iter().for_each(|cgroup| set_oom_score(cgroup, KILL_FIRST));
+        Ok(())
+    }
+}
+
+/// Only logs a failure, because a wrong OOM score is no reason to fail a container.
+fn set_oom_score(cgroup: &ContainerCgroup, score: u32) {
+    if let Err(error) = cgroup.set_oom_score(score) {
+        tracing::warn!(container = cgroup.id(), %error, "could not set the OOM score of a container");
     }
 }
 
@@ -157,7 +219,7 @@ mod tests {
             let resources = Resources::parse(resources, "*").expect("valid");
             let demand = Demand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
             let mut plan = Plan::default();
-            MemoryIsolator.prepare(&demand, &mut plan).expect("is planned");
+            MemoryIsolator::default().prepare(&demand, &mut plan).expect("is planned");
             plan.process.oom_score_adj
         };
         assert_eq!(score("cpus:1;mem:64", None), 0);

@@ -9,6 +9,7 @@ mod demand;
 mod devices;
 mod gpus;
 mod isolator;
+mod leftover_memory;
 mod list;
 mod memory;
 mod namespaces;

@@ -93,7 +93,7 @@ impl Isolators {
         for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let isolator: Arc<dyn Isolator> = match name {
                 "cpu" | "cgroups/cpu" => Arc::new(CpuIsolator::new(options.hard_cpu)),
-                "memory" | "cgroups/mem" => Arc::new(MemoryIsolator),
+                "memory" | "cgroups/mem" => Arc::new(MemoryIsolator::default()),
                 "pids" | "cgroups/pids" => Arc::new(PidsIsolator::new(options.pids_limit)),
                 "ports" | "network/ports" => {
                     Arc::new(PortsIsolator::new(options.ports_policy, options.ports_ephemeral))

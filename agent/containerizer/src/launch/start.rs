@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{
     ContainerSpec, HOST_ID_OF_ROOT, LaunchStage, MAPPED_IDS, OVERLAY_UPPER, namespace_owner,
+    short_principal,
 };
 use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
 use mezzo_agent_sys::create_user_namespace;
@@ -58,6 +59,7 @@ async fn isolate(
     shared.guard_of(&plan.grant.devices);
     let container = shared.containers.insert(Container {
         id: spec.container_id.clone(),
+        principal: short_principal(&spec.framework),
         demand,
         cgroup: shared.cgroups.create(spec.container_id.as_str()).map_err(not_isolated)?,
         sandbox: Some(sandbox.path.clone()),

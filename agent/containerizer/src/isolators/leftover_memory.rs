@@ -1,0 +1,117 @@
+//! Tracks shared memory that outlives the container that allocated it.
+//!
+//! A task can pass a memfd to another task and exit. The pages stay charged to its removed cgroup, so they count towards no
+//! limit, and the OOM killer does not attribute them to the task that holds them. The holder cannot be found reliably: the
+//! descriptor may be waiting in a socket. So all containers of the same principal count as possible holders.
+
+use std::collections::{HashMap, HashSet};
+use std::mem::take;
+
+use mezzo_types::ContainerId;
+
+/// Bytes that a principal's containers may leave behind without consequences. Well-behaved tasks leave small files in a tmpfs.
+const LEFTOVER_BYTES_MAX: u64 = 64 << 20;
+
+/// The containers of each principal, and the memory that its ended containers have left. `C` is the handle of a container.
+#[derive(Debug)]
+pub(super) struct LeftoverMemory<C> {
+    by_principal: HashMap<String, Account<C>>,
+}
+
+#[derive(Debug)]
+struct Account<C> {
+    containers: HashSet<ContainerId>,
+    /// The containers that [`LeftoverMemory::take_suspects`] has not returned yet.
+    unmarked: HashMap<ContainerId, C>,
+    /// An upper bound, because the kernel does not report when the memory is freed.
+    bytes: u64,
+}
+
+impl<C> Default for LeftoverMemory<C> {
+    fn default() -> Self {
+        LeftoverMemory { by_principal: HashMap::new() }
+    }
+}
+
+impl<C> LeftoverMemory<C> {
+    pub(super) fn add(&mut self, principal: &str, id: &ContainerId, handle: C) {
+        let empty = || Account { containers: HashSet::new(), unmarked: HashMap::new(), bytes: 0 };
+        let account = self.by_principal.entry(principal.to_owned()).or_insert_with(empty);
+        account.containers.insert(id.clone());
+        account.unmarked.insert(id.clone(), handle);
+    }
+
+    /// Removes an ended container that has left `bytes` behind. A repeated call changes nothing.
+    pub(super) fn remove(&mut self, principal: &str, id: &ContainerId, bytes: u64) {
+        let Some(account) = self.by_principal.get_mut(principal) else { return };
+        if account.containers.remove(id) {
+            account.unmarked.remove(id);
+            account.bytes = account.bytes.saturating_add(bytes);
+        }
+        // Without a container, the principal has no process that could hold the memory.
+        if account.containers.is_empty() {
+            self.by_principal.remove(principal);
+        }
+    }
+
+    /// Lowers the principal's leftover memory to `bytes`, after a measurement has shown that the rest was freed.
+    pub(super) fn cap(&mut self, principal: &str, bytes: u64) {
+        if let Some(account) = self.by_principal.get_mut(principal) {
+            account.bytes = account.bytes.min(bytes);
+        }
+    }
+
+    pub(super) fn is_over_limit(&self, principal: &str) -> bool {
+        self.by_principal.get(principal).is_some_and(|account| account.bytes > LEFTOVER_BYTES_MAX)
+    }
+
+    /// Returns the principal's containers, except those that an earlier call has returned.
+    pub(super) fn take_suspects(&mut self, principal: &str) -> Vec<C> {
+        let account = self.by_principal.get_mut(principal);
+        account
+            .map(|account| take(&mut account.unmarked).into_values().collect())
+            .unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_holder() -> LeftoverMemory<&'static str> {
+        let mut leftovers = LeftoverMemory::default();
+        leftovers.add("eve", &"holder".into(), "holder");
+        leftovers.add("ann", &"bystander".into(), "bystander");
+        leftovers
+    }
+
+    fn leave(leftovers: &mut LeftoverMemory<&'static str>, bytes: u64) {
+        leftovers.add("eve", &"donor".into(), "donor");
+        leftovers.remove("eve", &"donor".into(), bytes);
+    }
+
+    #[test]
+    fn small_leftovers_add_up_for_their_principal() {
+        let mut leftovers = with_holder();
+        (0..64).for_each(|_| leave(&mut leftovers, 1 << 20));
+        leftovers.remove("eve", &"donor".into(), 1 << 20);
+        assert!(!leftovers.is_over_limit("eve"), "a repeated removal must not count");
+        leave(&mut leftovers, 1);
+        assert!(leftovers.is_over_limit("eve") && !leftovers.is_over_limit("ann"));
+        assert_eq!(leftovers.take_suspects("eve"), ["holder"]);
+        assert_eq!(leftovers.take_suspects("eve"), [""; 0]);
+    }
+
+    #[test]
+    fn forgets_leftovers_that_were_freed_or_have_no_holder() {
+        let mut leftovers = with_holder();
+        leave(&mut leftovers, 1 << 30);
+        leftovers.cap("eve", 1 << 20);
+        assert!(!leftovers.is_over_limit("eve"));
+
+        leave(&mut leftovers, 1 << 30);
+        leftovers.remove("eve", &"holder".into(), 0);
+        assert!(!leftovers.is_over_limit("eve"));
+        assert_eq!(leftovers.by_principal.len(), 1);
+    }
+}

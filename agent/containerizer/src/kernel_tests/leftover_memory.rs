@@ -1,0 +1,84 @@
+//! Memory that a task passes to another task before it ends.
+
+use super::*;
+use crate::cgroups::{Controller, Facts, Version};
+
+/// Leaves the descriptors in its socket, where no inspection of its files finds them. It also tries to lower its OOM score.
+const HOLDER: &str = "
+s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.bind(address); print('ready', flush=True)
+while True:
+    os.system('echo 0 2>/dev/null > /proc/%d/oom_score_adj' % os.getpid()); time.sleep(0.1)";
+
+const DONOR: &str = "
+fd = os.memfd_create('x'); os.posix_fallocate(fd, 0, 200 << 20)
+s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(address); socket.send_fds(s, [b'x'], [fd])";
+
+/// Uses more memory than the holder's processes, but stays within its own limit.
+const BYSTANDER: &str = "data = b'x' * (200 << 20)";
+
+fn python(f: &Fixture, id: &str, principal: &str, mem: f64, program: &str) -> ContainerSpec {
+    let line = format!(
+        "python3 -c \"import os, socket, time; address = chr(0) + '{}'\n{program}\"",
+        &*f.root
+    );
+    let framework =
+        v1::FrameworkInfo { principal: Some(principal.to_owned()), ..Default::default() };
+    ContainerSpec {
+        framework: Arc::new(framework),
+        user: "nobody".to_owned(),
+        resources: Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", mem)])
+            .expect("valid"),
+        ..spec(id, &line)
+    }
+}
+
+/// Limits all containers together, to imitate a small machine.
+fn limit_machine(f: &Fixture, bytes: u64) {
+    let facts = Facts::probe().expect("facts");
+    let hierarchy = facts.hierarchy_of(Controller::Memory).expect("a memory controller");
+    let root = hierarchy.mount_point.join(&*f.root);
+    let (memory, swap) = match hierarchy.version {
+        Version::V1 => ("memory.limit_in_bytes", ("memory.memsw.limit_in_bytes", bytes)),
+        Version::V2 => ("memory.max", ("memory.swap.max", 0)),
+    };
+    fs::write(root.join(memory), bytes.to_string()).expect("a memory limit");
+    if root.join(swap.0).exists() {
+        fs::write(root.join(swap.0), swap.1.to_string()).expect("a swap limit");
+    }
+}
+
+/// Regression test: the memory was offered again, and the kernel killed the task of another principal that used it.
+#[tokio::test(flavor = "multi_thread")]
+async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
+    let mut f = Fixture::new().await;
+    limit_machine(&f, 320 << 20);
+    f.containers.launch(python(&f, "holder", "eve", 32.0, HOLDER));
+    let (pid, start_time_ticks) = f.started().await;
+    f.until("the holder listens", |f| f.output("holder", "stdout").contains("ready")).await;
+    let record = ContainerRecord {
+        principal: "eve".to_owned(),
+        ..f.record("holder", pid, start_time_ticks)
+    };
+    let (mut f, _) = f.restart(vec![record]).await;
+
+    f.containers.launch(python(&f, "donor", "eve", 256.0, DONOR));
+    f.started().await;
+    assert_eq!(f.exited().await, Ending::Status(0), "{}", f.output("donor", "stderr"));
+    f.containers.destroy(&"donor".into());
+    f.destroyed("donor").await;
+
+    f.containers.launch(python(&f, "bystander", "ann", 256.0, BYSTANDER));
+    let mut endings = BTreeMap::new();
+    while endings.len() < 2 {
+        if let ContainerEvent::Exited { container, ending } = f.event().await {
+            let is_holder = container.as_str() == "holder";
+            assert_eq!(ending == Ending::Status(0), !is_holder, "{container}: {ending:?}");
+            endings.insert(container, ending);
+        }
+    }
+    for id in endings.keys() {
+        f.containers.destroy(id);
+        f.destroyed(id.as_str()).await;
+    }
+    f.finish().await;
+}
