@@ -27,9 +27,6 @@ use crate::users::Accounts;
 use pipeline::Pipeline;
 use source::{Plan, Source};
 
-/// Typical ratio of the unpacked to the compressed size of a layer.
-const EXPANSION: u64 = 3;
-
 /// One pull of an image. Concurrent requests for the same image wait for the same pull.
 pub(crate) struct Pull {
     pub(crate) config: Arc<ImagesConfig>,
@@ -81,18 +78,21 @@ impl Pull {
         result
     }
 
-    /// Stores a new image. If the disk fills up, removes all unused data and tries once more.
+    /// Stores a new image. If the disk fills up, for example with inodes, removes all unused data and tries once more.
     async fn install(
         &self,
         key: &ImageKey,
         plan: &Plan,
         reporter: &Reporter,
     ) -> Result<Image, PullError> {
+        if plan.missing_bytes(&self.store) >= self.store.space()?.total {
+            return self.disk_full(plan);
+        }
         let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
         // These leases keep garbage collection from removing the layers that this pull needs.
         let mut leases = Vec::from_iter(stored_layers());
         let result = self.attempt(key, plan, reporter).await;
-        if !result.as_ref().is_err_and(PullError::is_disk_full) || self.exceeds_disk(plan)? {
+        if !result.as_ref().is_err_and(PullError::is_disk_full) {
             return result;
         }
         reporter.set_retrying(Some("the disk is full; removing unused images".to_owned()));
@@ -110,25 +110,10 @@ impl Pull {
     ) -> Result<Image, PullError> {
         reporter.start(plan.total_bytes(), plan.steps.len());
         let pipeline = Pipeline::new(self, plan, reporter);
-        self.make_room(plan).await?;
         let layers = pipeline.run().await?;
         let accounts = self.read_accounts(&layers).await?;
         let content = Content::new(key.clone(), plan.config.clone(), accounts, layers);
         self.commit(Arc::new(content)).await
-    }
-
-    async fn make_room(&self, plan: &Plan) -> Result<(), PullError> {
-        let missing_bytes = plan.missing_bytes(&self.store);
-        if !self.exceeds_disk(plan)? {
-            let store = self.store.clone();
-            blocking(move || store.collect(missing_bytes.saturating_mul(EXPANSION))).await;
-        }
-        if missing_bytes > self.store.space()?.usable() { self.disk_full(plan) } else { Ok(()) }
-    }
-
-    /// Returns whether the image cannot fit even on an empty disk. Such an image must not evict other images.
-    fn exceeds_disk(&self, plan: &Plan) -> Result<bool, PullError> {
-        Ok(plan.missing_bytes(&self.store) >= self.store.space()?.total)
     }
 
     fn disk_full<T>(&self, plan: &Plan) -> Result<T, PullError> {

@@ -18,6 +18,7 @@ mod paths;
 mod records;
 mod recovery;
 mod removal;
+mod space_guard;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard};
@@ -32,6 +33,7 @@ pub use error::{CacheError, RemoveError, StoreError};
 pub use files::CachedFile;
 pub(crate) use layers::Layer;
 pub(crate) use paths::{LAYERS_DIR, Space};
+pub(crate) use space_guard::SpaceGuard;
 
 use crate::reference::Reference;
 use crate::sync::lock;

@@ -66,7 +66,7 @@ impl PullError {
             PullError::DiskFull { .. } => true,
             PullError::Store(StoreError::Io { source, .. }) => is_full(source),
             PullError::Layer { source, .. } => {
-                matches!(&**source, UnpackError::Entry { source, .. } if is_full(source))
+                matches!(&**source, UnpackError::Entry { source, .. } | UnpackError::Read(source) if is_full(source))
             }
             _ => false,
         }

@@ -1,7 +1,7 @@
 //! Downloads the layers of an image in parallel, and unpacks them in order.
 
 use std::fs::File;
-use std::io::{BufRead, ErrorKind, Read};
+use std::io::{BufRead, Read};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Pull, PullError, Reporter};
 use crate::digest::Digest;
 use crate::image_config::LayerIds;
 use crate::local::{LocalFiles, LocalLayer};
-use crate::store::{Blob, ImageStore, Layer, Origin, StoreError};
+use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
 use crate::unpack::{Expected, UnpackError, UnpackLimits, read_layer, unpack};
 
@@ -110,7 +110,7 @@ impl<'a> Pipeline<'a> {
             meter.advance_to(descriptor.size);
             return Ok(Input::Stored { layer });
         }
-        repository.download(descriptor, blob, &mut meter).await?;
+        repository.download(descriptor, &self.pull.store, blob, &mut meter).await?;
         tracing::debug!(digest = %descriptor.digest, "downloaded an image layer");
         Ok(input)
     }
@@ -185,16 +185,11 @@ impl Unpacking {
             return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
         }
         let lower = store.layer_paths(lower);
-        let usable_bytes = store.space()?.usable();
-        let limits = UnpackLimits { bytes_max: limits.bytes_max.min(usable_bytes), ..*limits };
         store.create_layer(ids.chain_id, |target| {
-            let unpack = |archive: &mut dyn BufRead| unpack(archive, target, &lower, limits);
-            read_layer(blob, &expected, cancellation, unpack).map_err(|error| match error {
-                UnpackError::TooLarge { limit_bytes } if limit_bytes == usable_bytes => {
-                    StoreError::io("fill", target)(ErrorKind::StorageFull).into()
-                }
-                error => failed(error),
-            })
+            let unpack = |archive: &mut dyn BufRead| {
+                unpack(&mut SpaceGuard::new(store).guard(archive), target, &lower, *limits)
+            };
+            read_layer(blob, &expected, cancellation, unpack).map_err(failed)
         })
     }
 }

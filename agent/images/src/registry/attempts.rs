@@ -26,16 +26,12 @@ pub(super) struct Attempts<'a> {
 impl<'a> Attempts<'a> {
     pub(super) fn new(repository: &'a Repository, capability: Capability) -> Attempts<'a> {
         let host = repository.host.clone();
-        let fault = RegistryFault::Protocol(
-            "no host in the agent's hosts.toml has the capability (pull or resolve) for this \
-             request",
-        );
         let mut attempts = Attempts {
             repository,
             capability,
             round: VecDeque::new(),
             retries: 0,
-            last_error: RegistryError { host, fault },
+            last_error: RegistryError { host, fault: RegistryFault::NoCapableHost },
             has_reported: false,
         };
         attempts.start_round();

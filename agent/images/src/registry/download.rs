@@ -1,6 +1,7 @@
 //! Resumable downloads of blobs.
 
 use std::iter::from_fn;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use reqwest::header::{CONTENT_RANGE, HeaderMap, RANGE};
@@ -13,7 +14,7 @@ use super::hosts::Capability;
 use super::{RegistryFault, Repository, blob_path};
 use crate::manifest::Descriptor;
 use crate::pull::{Meter, PullError};
-use crate::store::{Blob, BlobFile, StoreError};
+use crate::store::{Blob, BlobFile, ImageStore, SpaceGuard, StoreError};
 use crate::sync::blocking;
 
 /// Number of received chunks, of up to 400 KiB each, that may wait for the thread that hashes and writes them.
@@ -45,6 +46,7 @@ impl Repository {
     pub(crate) async fn download(
         &self,
         descriptor: &Descriptor,
+        store: &Arc<ImageStore>,
         blob: &Blob,
         meter: &mut Meter<'_>,
     ) -> Result<(), PullError> {
@@ -53,7 +55,7 @@ impl Repository {
             let endpoint = attempts.next().await?;
             let position = meter.position();
             let file = blob.clone().lock_owned().await;
-            match (Download { endpoint, descriptor, meter }).attempt(file).await {
+            match (Download { endpoint, descriptor, store, meter }).attempt(file).await {
                 Ok(()) => return Ok(()),
                 Err(Failure::Store(error)) => return Err(error.into()),
                 Err(Failure::Registry(fault)) => attempts.failed(endpoint, fault),
@@ -68,6 +70,7 @@ impl Repository {
 struct Download<'a, 'm> {
     endpoint: &'a Endpoint,
     descriptor: &'a Descriptor,
+    store: &'a Arc<ImageStore>,
     meter: &'a mut Meter<'m>,
 }
 
@@ -126,7 +129,10 @@ impl Download<'_, '_> {
         mut position: u64,
     ) -> Result<LockedFile, Failure> {
         let (sender, mut chunks) = mpsc::channel::<Bytes>(CHUNKS_AHEAD);
-        let writing = with_file(file, move |file| file.append(from_fn(|| chunks.blocking_recv())));
+        let store = Arc::clone(self.store);
+        let writing = with_file(file, move |file| {
+            file.append(from_fn(|| chunks.blocking_recv()), SpaceGuard::new(&store))
+        });
         let receiving = async move {
             while let Some(chunk) = self.endpoint.chunk(&mut response).await? {
                 position += chunk.len() as u64;

@@ -58,6 +58,18 @@ pub enum RegistryFault {
     )]
     ForeignTokenService { service: String },
 
+    #[error(
+        "uses the token service {service}, which is in another domain and does not use TLS; if you \
+         trust that service, list it under token_services in the agent's hosts.toml"
+    )]
+    PlainTokenService { service: String },
+
+    #[error(
+        "has no host with the capability (pull or resolve) for this request; correct the agent's \
+         hosts.toml"
+    )]
+    NoCapableHost,
+
     #[error("requires a login, but {0}")]
     Credentials(CredentialsError),
 

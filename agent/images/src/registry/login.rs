@@ -78,6 +78,10 @@ impl Endpoint {
         let response = self.request_token(realm, service, &scope, credentials).await?;
         let mut session = Session { authorization: None, identity };
         match response.status() {
+            StatusCode::OK if !self.may_forward_token(response.url()) => {
+                let service = quote([response.url().host_str().unwrap_or_default()]);
+                return Err(RegistryFault::PlainTokenService { service });
+            }
             StatusCode::OK => session.authorization = Some(self.read_token(response).await?),
             StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 return Err(session.denial());
@@ -85,6 +89,11 @@ impl Endpoint {
             status => return Err(RegistryFault::status(status)),
         }
         Ok(session)
+    }
+
+    /// A hostile registry could name a cloud's metadata service, which uses plain HTTP and hands out the machine's tokens.
+    fn may_forward_token(&self, service: &Url) -> bool {
+        service.scheme() == "https" || self.trusts(service.host_str().unwrap_or_default())
     }
 
     fn trusts(&self, service: &str) -> bool {

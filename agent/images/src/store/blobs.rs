@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::index::{BlobEntry, now_micros};
-use super::{ImageStore, StoreError};
+use super::{ImageStore, SpaceGuard, StoreError};
 use crate::digest::{Digest, Hasher};
 use crate::manifest::Descriptor;
 
@@ -61,10 +61,12 @@ impl BlobFile {
     pub(crate) fn append(
         &mut self,
         mut chunks: impl Iterator<Item = impl AsRef<[u8]>>,
+        mut space: SpaceGuard<'_>,
     ) -> Result<(), StoreError> {
         let mut hasher = self.take_hasher()?;
         let appended = self.open().and_then(|mut file| {
             chunks.try_for_each(|chunk| {
+                space.take(chunk.as_ref().len() as u64)?;
                 hasher.update(chunk.as_ref());
                 file.write_all(chunk.as_ref())
             })

@@ -30,18 +30,28 @@ impl ImageStore {
     /// Removes unused data until the free space is at least the configured headroom plus `extra_bytes`. Logs a
     /// failure.
     pub(crate) fn collect(&self, extra_bytes: u64) {
-        let missing_bytes = || {
-            let space = self.space()?;
-            let headroom = (space.total as f64 * self.disk_headroom) as u64;
-            Ok(headroom.saturating_add(extra_bytes).saturating_sub(space.available))
-        };
-        match self.free(missing_bytes, &[]) {
+        match self.free(|| Ok(self.missing_bytes(self.space()?, extra_bytes)), &[]) {
             Ok(Pruned { images: 0, bytes: 0 }) => {}
             Ok(Pruned { images, bytes }) => tracing::info!(images, bytes, "removed unused images"),
             Err(error) => {
                 tracing::warn!(error = &error as &dyn Error, "could not remove unused images");
             }
         }
+    }
+
+    /// Collects garbage if writing `bytes` would use the headroom. Returns whether the bytes fit on the disk.
+    pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StoreError> {
+        let mut space = self.space()?;
+        if self.missing_bytes(space, bytes) > 0 {
+            self.collect(bytes);
+            space = self.space()?;
+        }
+        Ok(space.usable() >= bytes)
+    }
+
+    fn missing_bytes(&self, space: Space, extra_bytes: u64) -> u64 {
+        let headroom = (space.total as f64 * self.disk_headroom) as u64;
+        headroom.saturating_add(extra_bytes).saturating_sub(space.available)
     }
 
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<Pruned, StoreError> {

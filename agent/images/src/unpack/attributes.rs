@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{
     AtFlags, Gid, Mode, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat, fchmod, fchown,
-    fgetxattr, flistxattr, fremovexattr, fsetxattr, futimens, utimensat,
+    fgetxattr, flistxattr, fremovexattr, fsetxattr, fstatvfs, futimens, utimensat,
 };
 use rustix::io::Errno;
 
@@ -69,6 +69,8 @@ impl Attributes {
                 // Ignore a file system that lacks extended attributes, as Docker does, so that the image stays
                 // usable.
                 Ok(()) | Err(Errno::NOTSUP) => {}
+                // ext4 also gives this error for attributes that exceed one block. Only a full disk may evict images.
+                Err(Errno::NOSPC) if fstatvfs(&file)?.f_bavail > 0 => return Err(Errno::TOOBIG),
                 Err(errno) => return Err(errno),
             }
         }

@@ -192,3 +192,23 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
     assert_eq!(registry.gets(&image.layer_digest(0)), 0);
     assert_eq!(repositories(&agent), ["cached"]);
 }
+
+/// Regression test: a pull of a few hundred bytes evicted the images of all frameworks.
+#[tokio::test]
+async fn sizes_that_an_image_only_claims_evict_nothing() {
+    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let agent = on_small_disk(&disk);
+    agent.load("cached", &zeros("a", 16)).await.unwrap();
+
+    let mut in_manifest = zeros("b", 0);
+    in_manifest.manifest["layers"][0]["size"] = (40 * MIB).into();
+    let mut in_header = archive([file("c", vec![0; 40 * MIB])]);
+    in_header.truncate(4096);
+    let large_attribute = archive([file("d", "").xattr("user.a", vec![1; 8000])]);
+    let layers =
+        [in_header, large_attribute].map(|layer| TestImage::new(&[layer], Compression::Zstd));
+    for image in layers.iter().chain([&in_manifest]) {
+        agent.pull(&registry.push("hostile", image)).await.unwrap_err();
+        assert_eq!(repositories(&agent), ["cached"]);
+    }
+}

@@ -128,6 +128,20 @@ async fn sends_credentials_to_a_foreign_token_service_only_if_it_is_configured()
     agent.pull(&reference).await.unwrap();
 }
 
+/// Regression test: a registry obtained the token of a cloud's metadata service.
+#[tokio::test]
+async fn forwards_no_token_of_a_foreign_service_without_tls() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let metadata = Server::start(FOREIGN, |_| Response::new(200, r#"{"access_token": "cloud"}"#));
+    let reference = registry.push("app", &sample());
+    let realm = format!("Bearer realm=\"http://{}/token\"", metadata.host());
+    registry.filter(move |request, response| match request.header("authorization") {
+        Some("Bearer cloud") => response,
+        _ => challenge(&realm),
+    });
+    assert_fails(agent.pull(&reference).await, "does not use TLS");
+}
+
 #[tokio::test]
 async fn does_not_quote_invalid_credentials() {
     let (agent, registry) = (Agent::new(), Registry::start());
