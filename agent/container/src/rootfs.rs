@@ -51,6 +51,9 @@ pub struct Mount {
     pub read_only: bool,
     #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7")]
     pub source: Option<MountSource>,
+    /// Inode number that a source path must have, or 0 for any. A task may rename directories after the agent's check.
+    #[prost(uint64, tag = "8")]
+    pub source_inode: u64,
 }
 
 /// The content of a [`Mount`].

@@ -93,6 +93,9 @@ impl<'a> OpenMount<'a> {
             }
             Some(MountSource::Overlay(overlay)) => copy_mount(overlays.mount(overlay)?.as_fd())?,
         };
+        if mount.source_inode != 0 && fstat(&source)?.st_ino != mount.source_inode {
+            return Err(Errno::ESTALE.into());
+        }
         forbid_at(source.as_fd(), Forbidden::Privileges)?;
         if mount.read_only {
             forbid_at(source.as_fd(), Forbidden::Writing)?;

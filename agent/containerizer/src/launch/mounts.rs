@@ -6,6 +6,7 @@ use mezzo_agent_accounting::{Access, Device, Devices, SAFE_DEVICES};
 use mezzo_agent_container::{ContainerSpec, Mount, MountSource, path_bytes};
 use mezzo_agent_images::Image;
 use mezzo_agent_launcher::SECRETS;
+use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
 
 use super::private_paths;
@@ -13,7 +14,7 @@ use crate::host::device_node::{device_at, is_in_device_directory};
 use crate::isolators::BoxError;
 use crate::sandbox::Owner;
 use crate::shared::Shared;
-use crate::volumes::{self, PersistentVolume};
+use crate::volumes::{self, HostPath, PersistentVolume};
 
 /// A volume that cannot be mounted.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +36,8 @@ pub(super) struct Sources<'a> {
     pub(super) devices: &'a Devices,
     /// The container's user.
     pub(super) owner: Owner,
+    /// Supplementary groups of the container's user.
+    pub(super) groups: &'a [u32],
 }
 
 impl Sources<'_> {
@@ -48,9 +51,12 @@ impl Sources<'_> {
         }
         let (mut images, mut secrets) = (self.images.iter().enumerate(), 0..);
         for VolumeRequest { target, source, read_only } in &self.request.volumes {
-            let mut read_only = *read_only;
+            let (mut read_only, mut source_inode) = (*read_only, 0);
             let source = match source {
-                VolumeSource::HostPath(path) => self.host_path(path, read_only),
+                VolumeSource::HostPath(path) => self.host_path(path, read_only).map(|host_path| {
+                    source_inode = host_path.inode;
+                    host_path.into_source()
+                }),
                 VolumeSource::SandboxPath(path) => {
                     read_only |= self.volume_at(path).is_some_and(|(volume, _)| volume.read_only);
                     self.sandbox_path(path)
@@ -69,18 +75,17 @@ impl Sources<'_> {
                     Ok(MountSource::Path(file.into()))
                 }
             };
-            mounts.push(mount(target, read_only, source)?);
+            mounts.push(Mount { source_inode, ..mount(target, read_only, source)? });
         }
         mounts.sort_by_key(|mount| mount.target.len());
         Ok(mounts)
     }
 
-    fn host_path(&self, path: &str, read_only: bool) -> Result<MountSource, BoxError> {
+    fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
         let config = &self.shared.config;
         let private = if self.request.privileged { Vec::new() } else { private_paths(config) };
-        let allowed = config.allowed_host_paths.resolve(Path::new(path), read_only, &private)?;
-        let source = if allowed.maps_ids { MountSource::IdMappedPath } else { MountSource::Path };
-        Ok(source(path_bytes(allowed.path)))
+        let user = FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups };
+        Ok(config.allowed_host_paths.resolve(Path::new(path), read_only, &private, user)?)
     }
 
     /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume
@@ -137,5 +142,5 @@ fn mount(
     source: Result<MountSource, BoxError>,
 ) -> Result<Mount, MountError> {
     let source = source.map_err(|source| MountError { target: target.to_owned(), source })?;
-    Ok(Mount { target: target.into(), read_only, source: Some(source) })
+    Ok(Mount { target: target.into(), read_only, source: Some(source), source_inode: 0 })
 }

@@ -164,9 +164,10 @@ fn add_file_systems(
             }
         }
     }
-    let (persistent, devices) = (&persistent, &plan.grant.devices);
-    let sources = Sources { shared, spec, request, images, persistent, devices, owner };
-    plan.process.mounts.extend(sources.mounts().map_err(invalid_task)?);
+    let (persistent, devices, groups) = (&persistent, &plan.grant.devices, &plan.process.groups);
+    let sources = Sources { shared, spec, request, images, persistent, devices, owner, groups };
+    let mounts = sources.mounts().map_err(invalid_task)?;
+    plan.process.mounts.extend(mounts);
     Ok(())
 }
 

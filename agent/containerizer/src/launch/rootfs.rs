@@ -52,7 +52,12 @@ pub(super) fn add(
         // If the host lacks the file, the container has an empty file.
         if let Ok(source) = source.canonicalize() {
             let source = Some(MountSource::Path(path_bytes(source)));
-            process.mounts.push(Mount { target: target.into(), read_only: true, source });
+            process.mounts.push(Mount {
+                target: target.into(),
+                read_only: true,
+                source,
+                source_inode: 0,
+            });
         }
     }
 
@@ -61,6 +66,7 @@ pub(super) fn add(
             target: node.clone(),
             read_only: false,
             source: Some(MountSource::Device(node)),
+            source_inode: 0,
         }));
     }
     Ok(())

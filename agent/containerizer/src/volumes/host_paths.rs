@@ -5,6 +5,11 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
+use mezzo_agent_container::{MountSource, id_in_container, path_bytes};
+use mezzo_agent_sys::{FileAccess, with_file_access};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
+use nix::sys::stat::{Mode, fstat};
+
 /// Files and directories that tasks may mount, with everything below them. The default allows nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedHostPaths(Vec<Entry>);
@@ -24,6 +29,15 @@ pub(crate) struct HostPath {
     /// Mount with an id mapping, so that files have the same owners in the container as on the host. Root in the
     /// container then has root's access to these files.
     pub(crate) maps_ids: bool,
+    /// Inode number of the file or directory that was checked.
+    pub(crate) inode: u64,
+}
+
+impl HostPath {
+    pub(crate) fn into_source(self) -> MountSource {
+        let source = if self.maps_ids { MountSource::IdMappedPath } else { MountSource::Path };
+        source(path_bytes(self.path))
+    }
 }
 
 /// A path of the host that a task cannot mount.
@@ -45,25 +59,29 @@ pub(crate) enum HostPathError {
 
 impl AllowedHostPaths {
     /// Checks that tasks may mount the absolute `path`. The path must neither contain a `private` path nor be inside a
-    /// `private` path.
+    /// `private` path. Below the allowed path, `user` needs permission to search each directory.
     pub(crate) fn resolve(
         &self,
         path: &Path,
         read_only: bool,
         private: &[PathBuf],
+        user: FileAccess<'_>,
     ) -> Result<HostPath, HostPathError> {
         // Check the allowed paths before resolving links, so that errors do not reveal which other files exist on the
         // host.
-        if !self.0.iter().any(|entry| path.starts_with(&entry.path)) {
+        let named = self.0.iter().filter(|entry| path.starts_with(&entry.path));
+        let Some(named) = named.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
-        }
-        let real = path.canonicalize();
-        let real = real.map_err(|source| HostPathError::Open { path: path.to_owned(), source })?;
+        };
+        let failed = |source| HostPathError::Open { path: path.to_owned(), source };
+        // For the same reason, look for the file as the user first.
+        named.look_up(&named.path, path, user, ResolveFlag::empty()).map_err(failed)?;
+        let real = path.canonicalize().map_err(failed)?;
         let entries =
             self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
         let (entries, contained): (Vec<_>, Vec<_>) =
             entries.partition(|(allowed, _)| real.starts_with(allowed));
-        let Some((_, closest)) =
+        let Some((top, closest)) =
             entries.iter().max_by_key(|(allowed, _)| allowed.as_os_str().len())
         else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
@@ -77,7 +95,34 @@ impl AllowedHostPaths {
         if private.any(|private| real.starts_with(&private) || private.starts_with(&real)) {
             return Err(HostPathError::Private(path.to_owned()));
         }
-        Ok(HostPath { path: real, maps_ids: closest.maps_ids })
+        let inode =
+            closest.look_up(top, &real, user, ResolveFlag::RESOLVE_NO_SYMLINKS).map_err(failed)?;
+        Ok(HostPath { path: real, maps_ids: closest.maps_ids, inode })
+    }
+}
+
+impl Entry {
+    /// Returns the inode number of `path`. Opens its ancestor `top` as root, and the rest with the permissions that `user` would
+    /// have on a mount of `top`.
+    fn look_up(
+        &self,
+        top: &Path,
+        path: &Path,
+        user: FileAccess<'_>,
+        resolve: ResolveFlag,
+    ) -> io::Result<u64> {
+        let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
+        let rest = path.strip_prefix(top).map_err(io::Error::other)?;
+        let top = open(top, flags, Mode::empty())?;
+        if rest.as_os_str().is_empty() {
+            return Ok(fstat(&top)?.st_ino);
+        }
+        let on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
+        let groups = Vec::from_iter(user.groups.iter().copied().map(on_mount));
+        let user = FileAccess { uid: on_mount(user.uid), gid: on_mount(user.gid), groups: &groups };
+        let how = OpenHow::new().flags(flags).resolve(resolve);
+        let opened = with_file_access(user, || openat2(&top, rest, how))??;
+        Ok(fstat(&opened)?.st_ino)
     }
 }
 
@@ -123,9 +168,43 @@ impl fmt::Display for AllowedHostPaths {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+
+    use mezzo_agent_container::HOST_ID_OF_ROOT;
 
     use super::*;
+
+    fn user(id: u32) -> FileAccess<'static> {
+        FileAccess { uid: id, gid: id, groups: &[] }
+    }
+
+    /// Regression test: a task mounted a subdirectory of another user's private directory.
+    #[test]
+    fn needs_permission_to_search_the_directories_below_the_allowed_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        fs::create_dir_all(at("data/private/open")).unwrap();
+        fs::set_permissions(at("data/private"), fs::Permissions::from_mode(0o700)).unwrap();
+        symlink("private/open", at("data/link")).unwrap();
+        let resolve = |options: &str, name, id| {
+            let allowed: AllowedHostPaths =
+                format!("{}{options}", at("data").display()).parse().unwrap();
+            allowed.resolve(&at(name), true, &[], user(id))
+        };
+
+        for name in ["data/private/open", "data/private/missing", "data/link"] {
+            let Err(HostPathError::Open { source, .. }) = resolve("", name, HOST_ID_OF_ROOT) else {
+                panic!("{name} should be refused");
+            };
+            assert_eq!(source.kind(), io::ErrorKind::PermissionDenied, "{name}");
+        }
+        resolve("", "data/private", 4001)
+            .expect("the mode of the source itself applies on the mount");
+        resolve(":idmap", "data/link", HOST_ID_OF_ROOT)
+            .expect("root of an image has root's access");
+        resolve(":idmap", "data/link", HOST_ID_OF_ROOT + 1)
+            .expect_err("other users of an image do not");
+    }
 
     #[test]
     fn checks_the_path_that_links_lead_to() {
@@ -140,15 +219,16 @@ mod tests {
         let allowed: AllowedHostPaths = text.parse().unwrap();
         assert_eq!(allowed.to_string(), text);
         let resolve =
-            |name, read_only| allowed.resolve(&at(name), read_only, &[at("data/c/agent")]);
+            |name, read_only| allowed.resolve(&at(name), read_only, &[at("data/c/agent")], user(0));
+        let inode = |name| fs::metadata(at(name)).unwrap().ino();
 
         assert_eq!(
             resolve("data/a", false).unwrap(),
-            HostPath { path: at("data/a"), maps_ids: true }
+            HostPath { path: at("data/a"), maps_ids: true, inode: inode("data/a") }
         );
         assert_eq!(
             resolve("data/a/config", true).unwrap(),
-            HostPath { path: at("data/b/config"), maps_ids: false }
+            HostPath { path: at("data/b/config"), maps_ids: false, inode: inode("data/b/config") }
         );
         for name in ["data/a/config", "data/b"] {
             assert!(matches!(resolve(name, false), Err(HostPathError::ReadOnly(_))), "{name}");
