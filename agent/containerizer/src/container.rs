@@ -28,7 +28,8 @@ pub struct Container {
     pub cgroup: ContainerCgroup,
     /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
     pub sandbox: Option<PathBuf>,
-    /// `/` for a container on the host's file system. For a container with an image, the path of its writable layer.
+    /// `/` for a container on the host's file system. For a container with an image, the path of its writable layer,
+    /// which exists once the container has a process.
     pub rootfs: PathBuf,
     pub namespaces: Namespaces,
     /// The first process, with its pid. `None` before the process exists and after it has ended.

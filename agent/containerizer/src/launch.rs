@@ -2,7 +2,8 @@
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any.
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
-//! 3. [`start`](start::start) creates the cgroup, lets the isolators act, and sends the request.
+//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`Provisioning`] runs at the same time.
+//! 4. [`start`](start::start) sends the request to the launcher.
 
 mod command;
 mod environment;
@@ -10,6 +11,7 @@ mod executor;
 mod fetch_slots;
 mod mounts;
 mod prepare;
+mod provision;
 mod pull;
 mod rootfs;
 mod secret_files;
@@ -37,6 +39,7 @@ pub(crate) use environment::value_of;
 pub use executor::ExecutorSettings;
 use fetch_slots::FetchSlots;
 use prepare::{Launch, invalid_task};
+use provision::Provisioning;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
 pub(crate) use visibility::private_paths;
@@ -151,11 +154,16 @@ pub(crate) async fn launch(
     };
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
-        let prepared = match prepared {
-            Some(prepared) => prepared,
-            None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
+        let provisioning = Provisioning::start(&shared, &spec.container_id, &launch);
+        let isolated = async {
+            let prepared = match prepared {
+                Some(prepared) => prepared,
+                None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
+            };
+            cancellation.guard(start::isolate(&shared, &spec, prepared)).await?
         };
-        cancellation.guard(start::start(&shared, &spec, prepared, &cancellation)).await?
+        let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
+        cancellation.guard(start::start(&shared, isolated?, user_namespace?, &cancellation)).await?
     };
     blocking::run_limited(start, permits).await?
 }

@@ -77,16 +77,22 @@ impl Provisioner {
         &self.images
     }
 
-    /// Protects `images` from garbage collection and creates the container's directory, until [`release`](Self::release).
+    /// Protects `images` from garbage collection, until [`release`](Self::release).
     pub(crate) fn hold(&self, id: &ContainerId, images: &[Image]) -> Result<(), ProvisionError> {
         self.containers().insert(id.clone());
-        self.images.hold(id.as_str(), images)?;
+        Ok(self.images.hold(id.as_str(), images)?)
+    }
+
+    /// Creates the container's directory unless it exists. [`release`](Self::release) removes it.
+    pub(crate) fn create_directory(&self, id: &ContainerId) -> Result<PathBuf, ProvisionError> {
+        self.containers().insert(id.clone());
         let directory = self.directory_of(id);
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&directory)
-            .map_err(creating(&directory))
+            .map_err(creating(&directory))?;
+        Ok(directory)
     }
 
     /// Returns the directory for files that exist as long as the container. Only root can enter it.
@@ -94,21 +100,25 @@ impl Provisioner {
         self.directory.join(id.as_str())
     }
 
+    /// Describes the overlay of a root file system. Call [`create_root_layer`](Self::create_root_layer) before it is mounted.
+    pub(crate) fn root_overlay(&self, id: &ContainerId, image: &Image) -> Overlay {
+        let mut overlay = self.overlay(&self.directory_of(id), image);
+        overlay.layers.push(MOUNT_POINT_LAYER);
+        overlay
+    }
+
     /// Creates the writable layer of a root file system. `owner` is root in the container.
-    pub(crate) fn root_overlay(
+    pub(crate) fn create_root_layer(
         &self,
         id: &ContainerId,
-        image: &Image,
         owner: Owner,
-    ) -> Result<Overlay, ProvisionError> {
+    ) -> Result<(), ProvisionError> {
         let layer = self.images.layers_dir().join(MOUNT_POINT_LAYER.to_string());
         if !self.has_mount_points.load(Ordering::Acquire) {
             create_mount_points(&layer).map_err(creating(&layer))?;
             self.has_mount_points.store(true, Ordering::Release);
         }
-        let mut overlay = self.overlay(&self.directory_of(id), image, owner)?;
-        overlay.layers.push(MOUNT_POINT_LAYER);
-        Ok(overlay)
+        create_writable_layer(&self.create_directory(id)?, owner)
     }
 
     /// Creates the writable layer of the image volume with this number.
@@ -119,28 +129,18 @@ impl Provisioner {
         image: &Image,
         owner: Owner,
     ) -> Result<Overlay, ProvisionError> {
-        let directory = self.directory_of(id).join(number.to_string());
+        let directory = self.create_directory(id)?.join(number.to_string());
         fs::create_dir(&directory).map_err(creating(&directory))?;
-        self.overlay(&directory, image, owner)
+        create_writable_layer(&directory, owner)?;
+        Ok(self.overlay(&directory, image))
     }
 
-    fn overlay(
-        &self,
-        directory: &Path,
-        image: &Image,
-        owner: Owner,
-    ) -> Result<Overlay, ProvisionError> {
-        let upper = directory.join(OVERLAY_UPPER);
-        // The root of an overlay has the mode and the owner of its upper directory.
-        create_readable(&upper)
-            .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
-            .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))
-            .map_err(creating(&upper))?;
-        Ok(Overlay {
+    fn overlay(&self, directory: &Path, image: &Image) -> Overlay {
+        Overlay {
             store: path_bytes(self.images.layers_dir()),
             layers: image.layers().to_vec(),
             directory: path_bytes(directory),
-        })
+        }
     }
 
     /// Returns the writable layer of a container's root file system, or `None` if it uses the host's file system.
@@ -186,6 +186,16 @@ impl Provisioner {
     fn containers(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Creates the upper and the work directory of an overlay in `directory`.
+fn create_writable_layer(directory: &Path, owner: Owner) -> Result<(), ProvisionError> {
+    let upper = directory.join(OVERLAY_UPPER);
+    // The root of an overlay has the mode and the owner of its upper directory.
+    create_readable(&upper)
+        .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
+        .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))
+        .map_err(creating(&upper))
 }
 
 /// Creates the mount points in the top layer. Existing entries are kept, so concurrent and interrupted calls do no

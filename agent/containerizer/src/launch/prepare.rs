@@ -146,16 +146,13 @@ fn add_file_systems(
     let Shared { config, provisioner, .. } = shared;
     let (id, request, (image, images)) =
         (&spec.container_id, &launch.request, launch.split_images());
-    let no_image = LaunchError::at(LaunchStage::Image);
-    if !launch.images.is_empty() {
-        provisioner.hold(id, &launch.images).map_err(&no_image)?;
-    }
     let persistent =
         volumes::claim(&config.work_dir, &spec.resources, owner).map_err(no_sandbox)?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
             sandbox.open_to_container().map_err(no_sandbox)?;
-            rootfs::add(provisioner, id, request, image, plan).map_err(no_image)?;
+            rootfs::add(provisioner, id, request, image, plan)
+                .map_err(LaunchError::at(LaunchStage::Image))?;
         }
         (None, confinement) => {
             volumes::link(&sandbox.directory, &persistent, owner).map_err(no_sandbox)?;

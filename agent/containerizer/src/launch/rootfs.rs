@@ -5,16 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::Devices;
-use mezzo_agent_container::{
-    HOST_ID_OF_ROOT, Mount, MountSource, Rootfs, SANDBOX_IN_IMAGE, path_bytes,
-};
+use mezzo_agent_container::{Mount, MountSource, Rootfs, SANDBOX_IN_IMAGE, path_bytes};
 use mezzo_agent_images::Image;
 use mezzo_types::{ContainerId, ContainerRequest};
 
 use crate::host::device_node::nodes_of;
 use crate::isolators::Plan;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, creating};
-use crate::sandbox::Owner;
 
 /// Number of leading characters of the container id that form the host name of a container with its own network, as in
 /// Docker.
@@ -22,7 +19,7 @@ const HOSTNAME_LENGTH: usize = 12;
 
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
-/// Creates the writable layer, and adds the root file system to `plan`.
+/// Adds the root file system to `plan`.
 pub(super) fn add(
     provisioner: &Provisioner,
     id: &ContainerId,
@@ -31,11 +28,10 @@ pub(super) fn add(
     plan: &mut Plan,
 ) -> Result<(), ProvisionError> {
     let process = &mut plan.process;
-    let root = if process.user_namespace { HOST_ID_OF_ROOT } else { 0 };
     let directory = request.overrides.working_dir.as_ref().unwrap_or(&image.config().working_dir);
     let directory = if directory.is_empty() { SANDBOX_IN_IMAGE } else { directory };
     process.rootfs = Some(Rootfs {
-        overlay: provisioner.root_overlay(id, image, Owner { uid: root, gid: root })?,
+        overlay: provisioner.root_overlay(id, image),
         read_only: request.read_only_root,
         working_directory: path_bytes(Path::new("/").join(directory)),
         privileged: request.privileged,
@@ -46,7 +42,7 @@ pub(super) fn add(
     }
     for target in NETWORK_FILES {
         let source = match generated(target, process.hostname.as_deref(), request.no_network) {
-            Some(content) => write(&provisioner.directory_of(id), target, &content)?,
+            Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
             None => target.into(),
         };
         // If the host lacks the file, the container has an empty file.

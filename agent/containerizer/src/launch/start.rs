@@ -1,17 +1,12 @@
 //! Last step of a launch: the cgroup, the isolators and the request to the launcher.
 
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
 
-use mezzo_agent_container::{
-    ContainerSpec, HOST_ID_OF_ROOT, LaunchStage, MAPPED_IDS, OVERLAY_UPPER, namespace_owner,
-    short_principal,
-};
+use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_principal};
 use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
-use mezzo_agent_sys::create_user_namespace;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
@@ -19,27 +14,33 @@ use super::prepare::Prepared;
 use super::{Cancellation, LaunchError, visibility};
 use crate::accounts::Holder;
 use crate::container::HOST_ROOTFS;
-use crate::isolators::{Demand, Plan};
+use crate::isolators::Plan;
 use crate::lifecycle::Message;
 use crate::sandbox::Sandbox;
 use crate::shared::Shared;
 use crate::{Container, Process};
 
-/// Creates the container and has the launcher start its command. Blocks for a moment, and waits if an isolator waits.
+/// A container whose cgroup has all its limits.
+pub(super) struct Isolated {
+    container: Arc<Container>,
+    plan: Plan,
+    sandbox: Sandbox,
+}
+
+/// Has the launcher start the container's command. Blocks for a moment, and waits if an isolator waits.
 pub(super) async fn start(
     shared: &Shared,
-    spec: &ContainerSpec,
-    Prepared { demand, mut plan, sandbox }: Prepared,
+    Isolated { container, plan, sandbox }: Isolated,
+    user_namespace: Option<OwnedFd>,
     cancellation: &Cancellation,
 ) -> Result<Weak<LauncherClient>, LaunchError> {
-    let container = isolate(shared, spec, demand, &mut plan, &sandbox).await?;
     if cancellation.is_cancelled() {
         return Err(LaunchError::cancelled());
     }
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
     let (agent_end, container_end) = sockets.map_err(not_isolated)?.unzip();
     let client = shared.link.client().map_err(LaunchError::at(LaunchStage::Launch))?;
-    let pid = request(shared, &client, &container, plan, &sandbox, container_end)?;
+    let pid = request(shared, &client, &container, plan, &sandbox, container_end, user_namespace)?;
     if let Some(socket) = agent_end {
         attach(shared, &container, pid, socket).await?;
     }
@@ -47,13 +48,11 @@ pub(super) async fn start(
 }
 
 /// Creates the cgroup and applies all limits that need no process.
-async fn isolate(
+pub(super) async fn isolate(
     shared: &Shared,
     spec: &ContainerSpec,
-    demand: Demand,
-    plan: &mut Plan,
-    sandbox: &Sandbox,
-) -> Result<Arc<Container>, LaunchError> {
+    Prepared { demand, mut plan, sandbox }: Prepared,
+) -> Result<Isolated, LaunchError> {
     // Detect the device control mechanism first. The detection may add the v1 devices hierarchy, in which the
     // container's cgroup must be created too.
     shared.guard_of(&plan.grant.devices);
@@ -71,7 +70,7 @@ async fn isolate(
         process: None,
     });
     mezzo_fault_points::hit!("agent.launch.grouped");
-    shared.isolators.isolate(&container, plan).await.map_err(not_isolated)?;
+    shared.isolators.isolate(&container, &mut plan).await.map_err(not_isolated)?;
     shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(not_isolated)?;
     mezzo_fault_points::hit!("agent.launch.limited");
     let holder = Holder {
@@ -85,7 +84,7 @@ async fn isolate(
         visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
     }
     mezzo_fault_points::hit!("agent.launch.admitted");
-    Ok(container)
+    Ok(Isolated { container, plan, sandbox })
 }
 
 /// Sends the request. The returned channel gets the pid if the launcher creates the process.
@@ -96,9 +95,9 @@ fn request(
     plan: Plan,
     sandbox: &Sandbox,
     pause: Option<UnixStream>,
+    user_namespace: Option<OwnedFd>,
 ) -> Result<oneshot::Receiver<i32>, LaunchError> {
     let cgroup_procs = container.cgroup.procs_files().map_err(not_isolated)?;
-    let user_namespace = plan.process.user_namespace.then(user_namespace).transpose()?;
     let path = shared.exit_path(&container.id);
     let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
@@ -131,19 +130,6 @@ fn request(
     });
     mezzo_fault_points::hit!("agent.launch.asked");
     Ok(receiver)
-}
-
-/// Each container has its own user namespace, so that its capabilities give it no power over other containers.
-fn user_namespace() -> Result<OwnedFd, LaunchError> {
-    // Choose the namespace's owner at random, which needs no state across restarts. If two containers get the same
-    // owner, they merely share some per-user limits of the kernel.
-    let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
-    create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
-        stage: LaunchStage::Isolate,
-        message: format!(
-            "could not create a user namespace: {error}; check `sysctl user.max_user_namespaces`"
-        ),
-    })
 }
 
 /// Lets the isolators act inside the paused container, then lets it continue. Dropping `socket` earlier ends the process.

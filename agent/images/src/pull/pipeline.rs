@@ -17,7 +17,7 @@ use crate::image_config::LayerIds;
 use crate::local::{LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
-use crate::unpack::{Expected, UnpackError, UnpackLimits, read_layer, unpack};
+use crate::unpack::{Expected, UnpackLimits, read_layer, unpack};
 
 /// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
 const DOWNLOADS_MAX: usize = 4;

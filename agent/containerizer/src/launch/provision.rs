@@ -1,0 +1,66 @@
+//! The part of a launch that only containers with images need: the lease, the writable layer and the user namespace.
+//!
+//! This work runs on a second thread while the sandbox and the cgroup are created, so it does not delay the start.
+
+use std::hash::{BuildHasher, RandomState};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use mezzo_agent_container::{HOST_ID_OF_ROOT, LaunchStage, MAPPED_IDS, namespace_owner};
+use mezzo_agent_sys::create_user_namespace;
+use mezzo_types::ContainerId;
+use tokio::task::{self, JoinHandle};
+
+use super::LaunchError;
+use super::prepare::Launch;
+use crate::provisioner::Provisioner;
+use crate::sandbox::Owner;
+use crate::shared::Shared;
+
+/// Work in progress. Call [`finish`](Self::finish) even after a failure, so that the container's removal finds all its files.
+#[must_use]
+pub(super) struct Provisioning(Option<JoinHandle<Result<Option<OwnedFd>, LaunchError>>>);
+
+impl Provisioning {
+    pub(super) fn start(shared: &Arc<Shared>, id: &ContainerId, launch: &Arc<Launch>) -> Self {
+        Provisioning((!launch.images.is_empty()).then(|| {
+            let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
+            task::spawn_blocking(move || provision(&shared.provisioner, &id, &launch))
+        }))
+    }
+
+    /// Waits for the work. Returns the user namespace, if the container has its own.
+    pub(super) async fn finish(self) -> Result<Option<OwnedFd>, LaunchError> {
+        match self.0 {
+            Some(work) => work.await?,
+            None => Ok(None),
+        }
+    }
+}
+
+fn provision(
+    provisioner: &Provisioner,
+    id: &ContainerId,
+    Launch { request, images }: &Launch,
+) -> Result<Option<OwnedFd>, LaunchError> {
+    let failed = LaunchError::at(LaunchStage::Image);
+    provisioner.hold(id, images).map_err(&failed)?;
+    if request.image.is_some() {
+        let root = if request.has_user_namespace() { HOST_ID_OF_ROOT } else { 0 };
+        provisioner.create_root_layer(id, Owner { uid: root, gid: root }).map_err(&failed)?;
+    }
+    request.has_user_namespace().then(user_namespace).transpose()
+}
+
+/// Each container has its own user namespace, so that its capabilities give it no power over other containers.
+fn user_namespace() -> Result<OwnedFd, LaunchError> {
+    // Choose the namespace's owner at random, which needs no state across restarts. If two containers get the same
+    // owner, they merely share some per-user limits of the kernel.
+    let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
+    create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
+        stage: LaunchStage::Isolate,
+        message: format!(
+            "could not create a user namespace: {error}; check `sysctl user.max_user_namespaces`"
+        ),
+    })
+}
