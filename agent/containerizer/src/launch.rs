@@ -42,7 +42,7 @@ use prepare::{Launch, invalid_task};
 use provision::Provisioning;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
-pub(crate) use visibility::private_paths;
+pub(crate) use visibility::{create_top_directory, private_paths};
 
 /// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
 /// the kernel does most of that work under one lock.

@@ -19,11 +19,12 @@ use crate::container::Containers;
 use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
 use crate::isolators::Isolators;
-use crate::launch::{LaunchLimits, private_paths};
+use crate::launch::{LaunchLimits, create_top_directory, private_paths};
 use crate::launcher_link::LauncherLink;
 use crate::lifecycle::Mailboxes;
 use crate::provisioner::Provisioner;
-use crate::sandbox::Sandboxes;
+use crate::sandbox::{SANDBOXES, Sandboxes};
+use crate::volumes::VolumeRoot;
 use crate::{ContainerizerConfig, DeviceGuard, StartError};
 
 /// Directory of the exit files, in the runtime directory.
@@ -86,9 +87,12 @@ impl Shared {
             fs::create_dir_all(dir)
                 .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
         }
-        for root in &config.volume_roots {
-            if let Err(error) = root.make() {
-                tracing::warn!(?root, %error, "could not create a directory for volumes");
+        // A directory that is created later could not be hidden from running containers.
+        let is_confined = isolators.names().contains(&"confinement");
+        let volumes = config.volume_roots.iter().filter_map(VolumeRoot::managed_directory);
+        for path in volumes.chain([config.work_dir.join(SANDBOXES).as_path()]) {
+            if let Err(error) = create_top_directory(path, is_confined) {
+                tracing::warn!(?path, %error, "could not create a directory for sandboxes or volumes");
             }
         }
         let sandboxes = Sandboxes::start(&config.work_dir, config.sandboxes)

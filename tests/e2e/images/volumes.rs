@@ -193,6 +193,18 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
             _ => {}
         }
     }
+
+    // Regression test: on Linux 6.1, two tasks could obtain a descriptor of the work directory without the mounts that hide its
+    // content. All tasks with an image share their ids, so file owners did not protect the volume.
+    let work_dir = fixture.cluster.agent_work_dir();
+    let table = "volumes/roles/db/data-1/table";
+    let owner = fs::metadata(work_dir.join(table)).expect("the task should have written").uid();
+    for path in [table, "slaves/."] {
+        let mut attacker = std::process::Command::new("setpriv");
+        attacker.args([&format!("--reuid={owner}"), "ls", path]).current_dir(&work_dir);
+        let errors = attacker.env("LC_ALL", "C").output().expect("setpriv should run").stderr;
+        assert!(String::from_utf8_lossy(&errors).contains("Permission denied"), "{path}");
+    }
 }
 
 /// A task can control symlinks below `/dev/shm` and in directories that the agent has open (`/dev/fd/N`), so such paths

@@ -1,5 +1,8 @@
 //! Files of the host that tasks must not see.
 
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::is_bpffs;
@@ -18,6 +21,15 @@ pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
         [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];
     let volumes = config.volume_roots.iter().map(|root| root.path().to_owned());
     own.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
+}
+
+/// Creates a directory of sandboxes or volumes. If tasks are confined, only root may enter it.
+///
+/// The mounts that hide such a directory from a task are not enough. When the task ends, Linux 6.1 detaches them, and a descriptor
+/// that the task has passed to another task then leads to the real directory. Confined tasks reach their own files through mounts.
+pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, Permissions::from_mode(if is_confined { 0o700 } else { 0o755 }))
 }
 
 /// Protects the kernel's settings, and hides the agent's files and the sandboxes and volumes of other containers.

@@ -1,8 +1,6 @@
 //! Lets a confined container see only its own volumes. File permissions are not enough, because different tasks
 //! may run as the same user.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use mezzo_types::{DiskKind, Resources};
@@ -44,10 +42,9 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Creates the directory before any container starts. A directory that is created later could not be hidden from
-    /// running containers.
-    pub(crate) fn make(&self) -> io::Result<()> {
-        if self.is_volume { Ok(()) } else { fs::create_dir_all(&self.path) }
+    /// Returns the directory, unless it is the root of a MOUNT disk, which the operator has created.
+    pub(crate) fn managed_directory(&self) -> Option<&Path> {
+        (!self.is_volume).then_some(&self.path)
     }
 }
 
