@@ -7,6 +7,7 @@ pub(crate) mod executors;
 mod outbox;
 pub(crate) mod waiting_memory;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use mezzo_access::{AgentKey, OwnAgentKey};
@@ -118,6 +119,8 @@ struct Running {
     synced: watch::Sender<Synced>,
     /// True if the core was notified that the disk is full.
     short: bool,
+    /// The outbox may contain a `Signal` or a `Destroy`.
+    has_waiting_kills: bool,
     left: Option<Option<String>>,
     /// An effect completed synchronously, so the core may have more effects.
     again: bool,
@@ -145,6 +148,7 @@ impl Agent {
             received_bytes: 0,
             synced,
             short: false,
+            has_waiting_kills: false,
             left: None,
             again: false,
             message_at: Instant::now(),
@@ -335,6 +339,8 @@ impl Running {
                         let container = spec.container_id.clone();
                         self.agent.launch_times.begin(container, self.message_at);
                     }
+                    self.has_waiting_kills |=
+                        matches!(effect, Effect::Signal { .. } | Effect::Destroy { .. });
                     let after = required_position(&effect);
                     self.outbox.push(after, Action::Effect(Box::new(effect)));
                 }
@@ -354,7 +360,34 @@ impl Running {
         while let Some(action) = self.outbox.release() {
             self.carry_out(action);
         }
+        self.has_waiting_kills &= !self.outbox.is_empty();
+        if self.has_waiting_kills
+            && self.agent.records.shortage().is_some_and(|shortage| shortage.full)
+        {
+            self.kill_without_records();
+        }
         Ok(())
+    }
+
+    /// Carries out kills while the disk is too full to record them. Otherwise a task that fills the disk could never be killed, and its
+    /// sandbox never removed. If the agent crashes now, it reports such a task as failed instead of killed.
+    fn kill_without_records(&mut self) {
+        self.has_waiting_kills = false;
+        let mut not_launched = BTreeSet::new();
+        let kills = self.outbox.release_early(|action| match action {
+            Action::Effect(effect) => match &**effect {
+                Effect::Launch { spec, .. } => {
+                    not_launched.insert(spec.container_id.clone());
+                    false
+                }
+                Effect::Signal { container, .. } | Effect::Destroy { container, .. } => {
+                    !not_launched.contains(container)
+                }
+                _ => false,
+            },
+            Action::Forget(_) => false,
+        });
+        kills.into_iter().for_each(|kill| self.carry_out(kill));
     }
 
     fn add_to_batch(&mut self, batch: &mut Batch, mut change: Change) {

@@ -213,6 +213,8 @@ async fn agent_recovers_from_exhausted_quota() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
+    probe.launch(task("doomed").shell("sleep 1000"));
+    let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
     disk.fill().expect("the disk should fill up");
     // Write more than the store's log has preallocated.
     let many = (0..80).map(|number| format!("large-{number}"));
@@ -235,6 +237,13 @@ async fn agent_recovers_from_exhausted_quota() {
     };
     let (used_up, mut cluster) = looked.expect("the polling thread should not panic");
     used_up.expect("the quota should be exhausted");
+
+    // Regression test: kills waited for the store, so the task that filled the disk could not be killed.
+    let init = doomed.container_status.and_then(|status| status.executor_pid);
+    let process = format!("/proc/{}", init.expect("the task should have a pid"));
+    let mut kill = cluster.mezzo_in_background(&["kill", "doomed"]).expect("mezzo should start");
+    probe.until_seen("the task is killed", || !Path::new(&process).exists()).await;
+
     tell(&cluster);
     disk.free().expect("the disk space should be freed");
     let back = |cluster: &Cluster| {
@@ -246,6 +255,7 @@ async fn agent_recovers_from_exhausted_quota() {
     assert_eq!(cluster.agent_pid(), pid);
     assert!(cluster.logs().contains("was used up and has free space again"), "{}", cluster.logs());
     ends_well(&mut probe, "runs").await;
+    kill.wait().expect("`mezzo kill` should exit");
     for id in many {
         probe.ending(&id).await;
     }

@@ -70,6 +70,28 @@ async fn full_agent_disk_rejects_launches_until_freed() {
     full(cluster, &disk, address).await;
 }
 
+/// Regression test: the agent accepted launches without free inodes, until its store stalled.
+#[tokio::test]
+async fn agent_without_free_inodes_rejects_launches_until_freed() {
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
+    let (mut probe, agent) = (Probe::connect(&cluster).await, cluster.agent_address());
+    let page = |path| cluster.get(agent, path).expect("GET should succeed");
+    let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
+    probe.launch(task("fills").shell(fill));
+    probe.until_running("fills").await;
+    probe.until_seen("the inodes run out", || page("/health").contains("too many files")).await;
+
+    let refused = probe.run(task("refused").shell("true")).await;
+    assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
+
+    cluster.mezzo(&["kill", "fills"]).expect("mezzo should run");
+    probe.until_seen("the sandbox is removed", || page("/health").is_empty()).await;
+}
+
 #[tokio::test]
 async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");

@@ -54,6 +54,24 @@ impl<E> Outbox<E> {
         }
         self.waiting.pop_front().map(|(_, effect)| effect)
     }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Removes and returns the effects that `is_urgent` selects, although their writes are not durable. Visits all waiting effects in
+    /// order.
+    pub(crate) fn release_early(&mut self, mut is_urgent: impl FnMut(&E) -> bool) -> Vec<E> {
+        let mut urgent = Vec::new();
+        for (after, effect) in std::mem::take(&mut self.waiting) {
+            if is_urgent(&effect) {
+                urgent.push(effect);
+            } else {
+                self.waiting.push_back((after, effect));
+            }
+        }
+        urgent
+    }
 }
 
 #[cfg(test)]

@@ -27,6 +27,10 @@ const HEADROOM_SHARE: u64 = 8;
 const RESERVE_BYTES: u64 = 16 * MIB;
 const RESERVE_SHARE: u64 = 16;
 
+/// Free inodes that new work must leave, at most a sixteenth of all inodes. RocksDB needs an inode for each new table and log.
+const HEADROOM_INODES: u64 = 1024;
+const HEADROOM_INODES_SHARE: u64 = 16;
+
 /// Free space below which the reserve is deleted.
 const LAST_BYTES: u64 = MIB;
 
@@ -42,6 +46,8 @@ pub(crate) struct DiskSpace {
     /// Free bytes, excluding the blocks reserved for root.
     pub free: u64,
     pub total: u64,
+    /// The file system has fewer free inodes than their headroom. Never true without a limit on inodes, as on btrfs.
+    pub lacks_inodes: bool,
 }
 
 impl DiskSpace {
@@ -52,6 +58,8 @@ impl DiskSpace {
         Some(Self {
             free: facts.blocks_available().saturating_mul(unit),
             total: facts.blocks().saturating_mul(unit),
+            lacks_inodes: facts.files_available()
+                < HEADROOM_INODES.min(facts.files() / HEADROOM_INODES_SHARE),
         })
     }
 
@@ -65,7 +73,7 @@ impl DiskSpace {
 
     /// Returns whether free space is at least 25 % above the headroom. This hysteresis prevents flapping.
     fn is_comfortable(self) -> bool {
-        self.free >= self.headroom() + self.headroom() / 4
+        self.free >= self.headroom() + self.headroom() / 4 && !self.lacks_inodes
     }
 }
 
@@ -86,6 +94,8 @@ pub struct Shortage {
     pub full: bool,
     /// True if a quota is exceeded. `free` does not reflect quotas.
     pub quota: bool,
+    /// True if the file system has too few free inodes.
+    pub inodes: bool,
 }
 
 impl fmt::Display for Shortage {
@@ -94,6 +104,8 @@ impl fmt::Display for Shortage {
         let free = mib(self.free);
         if self.quota {
             write!(f, "the disk quota of {dir} is used up")?;
+        } else if self.inodes {
+            write!(f, "the file system of {dir} has too many files (see `df -i`)")?;
         } else if self.full {
             write!(f, "the file system of {dir} is full ({free} MiB left)")?;
         } else {
@@ -139,13 +151,17 @@ impl SpaceMonitor {
         let Some(room) = DiskSpace::of(&self.dir) else { return Ok(()) };
         let full = out_of_space.is_some();
         let was_low = self.low.load(Ordering::Relaxed);
-        let low = full || room.free < room.headroom() || was_low && !room.is_comfortable();
+        let low = full
+            || room.lacks_inodes
+            || room.free < room.headroom()
+            || was_low && !room.is_comfortable();
         let shortage = Shortage {
             dir: self.dir.clone(),
             free: room.free,
             headroom: room.headroom(),
             full,
             quota: out_of_space == Some(OutOfSpace::Quota),
+            inodes: room.lacks_inodes,
         };
         if low != was_low && self.low.swap(low, Ordering::Relaxed) != low {
             if low {
@@ -220,9 +236,9 @@ mod tests {
 
     #[test]
     fn scales_headroom_and_reserve_on_small_file_systems() {
-        let small = DiskSpace { free: 0, total: 80 * MIB };
+        let small = DiskSpace { free: 0, total: 80 * MIB, lacks_inodes: false };
         assert_eq!((small.headroom(), small.reserve()), (10 * MIB, 5 * MIB));
-        let large = DiskSpace { free: 0, total: 1 << 40 };
+        let large = DiskSpace { free: 0, total: 1 << 40, lacks_inodes: false };
         assert_eq!((large.headroom(), large.reserve()), (64 * MIB, 16 * MIB));
     }
 
@@ -234,6 +250,7 @@ mod tests {
             headroom: 64 * MIB,
             full: false,
             quota: false,
+            inodes: false,
         };
         assert_eq!(
             low.to_string(),

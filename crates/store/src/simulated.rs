@@ -164,8 +164,14 @@ impl Disk {
 
     pub(crate) fn check_disk_space(&self) -> Result<(), Shortage> {
         let full = self.state().full;
-        let shortage =
-            Shortage { dir: self.dir.to_path_buf(), free: 0, headroom: 0, full, quota: false };
+        let shortage = Shortage {
+            dir: self.dir.to_path_buf(),
+            free: 0,
+            headroom: 0,
+            full,
+            quota: false,
+            inodes: false,
+        };
         if full { Err(shortage) } else { Ok(()) }
     }
 }
