@@ -14,6 +14,8 @@ pub(super) struct StatusRow {
     time: Option<f64>,
     exit_code: Option<u8>,
     signal: Option<u8>,
+    /// Result of the health check, if the status has a result.
+    healthy: Option<bool>,
     reason: Option<&'static str>,
     message: Option<String>,
     agent_id: String,
@@ -40,6 +42,7 @@ pub(super) fn of(task: &Task) -> Vec<StatusRow> {
             time,
             exit_code,
             signal,
+            healthy: status.healthy,
             reason: status.reason.is_some().then(|| status.reason().as_str_name()),
             message: status.message.clone().filter(|message| !message.is_empty()),
             agent_id: task.agent_id.value.clone(),
@@ -53,12 +56,36 @@ impl Row for StatusRow {
     const HEADINGS: &'static [&'static str] = &["STATE", "AFTER", "REASON", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
-        let reason = self.reason.unwrap_or_default().trim_start_matches("REASON_");
+        let reason = match self.reason {
+            Some(reason) => reason.trim_start_matches("REASON_"),
+            // As in Mesos, the final status of a task that its health check killed has no reason.
+            None if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
+                "health check failed"
+            }
+            None => "",
+        };
         vec![
             self.state.trim_start_matches("TASK_").to_lowercase(),
             self.seconds_later.map(|seconds| format!("{seconds:.1}s")).unwrap_or_default(),
             reason.to_lowercase().replace('_', " "),
             self.message.clone().unwrap_or_default(),
         ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_sdk::v1::TaskState;
+
+    use super::*;
+
+    #[test]
+    fn names_failed_health_check_as_reason_of_kill() {
+        for (healthy, reason) in [(None, ""), (Some(false), "health check failed")] {
+            let state = TaskState::TaskKilled as i32;
+            let status = TaskStatus { state, healthy, ..Default::default() };
+            let task = Task { statuses: vec![status], ..Default::default() };
+            assert_eq!(of(&task)[0].cells(), ["killed", "", reason, ""]);
+        }
     }
 }

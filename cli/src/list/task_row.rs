@@ -161,6 +161,9 @@ impl TaskRow {
             _ if self.reason == Some("REASON_CONTAINER_LIMITATION_MEMORY") => {
                 "out of memory".to_owned()
             }
+            _ if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
+                "health check failed".to_owned()
+            }
             (Some(code), _) => format!("exit {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
             (None, None) if is_over || matches!(self.state, "waiting" | "TASK_STARTING") => {
@@ -272,6 +275,17 @@ mod tests {
             cells,
             ["web.1", "web", "failed", "", "1m05s", "node1", "0.1", "32 MB", "", "out of memory"]
         );
+    }
+
+    #[test]
+    fn names_failed_health_check_as_cause_of_kill() {
+        let mut task = failed_task();
+        task.state = TaskState::TaskKilled as i32;
+        task.statuses[1].set_state(TaskState::TaskKilled);
+        task.statuses[1].reason = None;
+        assert_eq!(TaskRow::new(&task, None, 95.0).details(), "signal 9");
+        task.statuses[1].healthy = Some(false);
+        assert_eq!(TaskRow::new(&task, None, 95.0).details(), "health check failed");
     }
 
     #[test]
