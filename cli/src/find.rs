@@ -5,7 +5,7 @@ use mezzo_sdk::v1::{self, Task};
 use mezzo_sdk::{Master, is_terminal};
 use tokio::task::JoinSet;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const ASKED_AT_A_TIME: usize = 32;
@@ -19,6 +19,15 @@ pub(crate) fn task<'t>(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<&'t Task, Failure> {
+    task_and_matches(tasks, wanted, framework).map(|(task, _)| task)
+}
+
+/// Like [`task`], but also returns the number of tasks that match.
+fn task_and_matches<'t>(
+    tasks: &'t GetTasks,
+    wanted: &str,
+    framework: Option<&str>,
+) -> Result<(&'t Task, usize), Failure> {
     let of_framework =
         |task: &&Task| framework.is_none_or(|framework| task.framework_id.value == framework);
     let (ended, active): (Vec<&Task>, Vec<&Task>) = tasks
@@ -34,15 +43,16 @@ pub(crate) fn task<'t>(
     let ways: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_beginning];
     for way in ways {
         let active: Vec<&Task> = active.iter().filter(way).copied().collect();
+        let matches = active.len() + ended.iter().filter(way).count();
         match active.as_slice() {
-            [task] => return Ok(task),
+            [task] => return Ok((*task, matches)),
             [] => {}
             several => return Err(ambiguous(wanted, several)),
         }
         let ended = ended.iter().filter(way).copied();
         if let Some(task) = ended.max_by(|a, b| last_status_time(a).total_cmp(&last_status_time(b)))
         {
-            return Ok(task);
+            return Ok((task, matches));
         }
     }
     let of = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
@@ -88,6 +98,18 @@ fn ambiguous(wanted: &str, several: &[&Task]) -> Failure {
     }
 }
 
+/// Returns the note that says which task was chosen, if several tasks match.
+fn choice_note(wanted: &str, chosen: &Task, matches: usize) -> Option<String> {
+    let rule = if is_terminal(chosen.state()) { "most recently ended" } else { "active" };
+    (matches > 1).then(|| {
+        format!(
+            "{matches} tasks match {wanted:?}; using the {rule} task, {} (framework {})\n\
+             to select another task, give its full id and --framework ID",
+            chosen.task_id.value, chosen.framework_id.value
+        )
+    })
+}
+
 /// Returns the time of the newest status, in seconds since 1970.
 pub(crate) fn last_status_time(task: &Task) -> f64 {
     task.statuses.iter().filter_map(|status| status.timestamp).fold(0.0, f64::max)
@@ -109,7 +131,8 @@ pub(crate) async fn sandbox(
 }
 
 /// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
-/// that the master forgot in a failover. If an agent knew the task, that agent is returned too.
+/// that the master forgot in a failover. If an agent knew the task, that agent is returned too. If several tasks match,
+/// prints a note that names the chosen task.
 pub(crate) async fn remembered(
     master: &Master,
     wanted: &str,
@@ -117,26 +140,32 @@ pub(crate) async fn remembered(
 ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
     let framework = given_framework(master, framework).await?;
     let tasks = master.tasks().await?;
-    match task(&tasks, wanted, framework.as_deref()) {
-        Ok(task) => Ok((task.clone(), None)),
+    let (task, agent, matches) = match task_and_matches(&tasks, wanted, framework.as_deref()) {
+        Ok((task, matches)) => (task.clone(), None, matches),
         Err(failure) => {
             let found = forgotten(master, wanted, framework.as_deref()).await;
-            found.map(|(task, agent)| (task, Some(agent))).ok_or(failure)
+            let (task, agent, matches) = found.ok_or(failure)?;
+            (task, Some(agent), matches)
         }
+    };
+    if let Some(text) = choice_note(wanted, &task, matches) {
+        note(&text);
     }
+    Ok((task, agent))
 }
 
 /// Asks the agents for a task that the master does not know. Skips large clusters, where that would take too
-/// long.
+/// long. Also returns the number of tasks that match on all agents.
 async fn forgotten(
     master: &Master,
     wanted: &str,
     framework: Option<&str>,
-) -> Option<(Task, get_agents::Agent)> {
+) -> Option<(Task, get_agents::Agent, usize)> {
     let agents = master.agents().await.ok()?.agents;
     let mut waiting = Some(agents).filter(|agents| agents.len() <= ASKED)?.into_iter();
     let mut asked = JoinSet::new();
     let mut found: Option<(Task, get_agents::Agent)> = None;
+    let mut all_matches = 0;
     loop {
         for agent in waiting.by_ref().take(ASKED_AT_A_TIME - asked.len()) {
             let (master, wanted) = (master.clone(), wanted.to_owned());
@@ -148,17 +177,21 @@ async fn forgotten(
                     completed_tasks: [answer.completed_tasks, answer.terminated_tasks].concat(),
                     ..GetTasks::default()
                 };
-                let task = task(&known, &wanted, framework.as_deref()).ok()?.clone();
-                Some((task, agent))
+                let (task, matches) =
+                    task_and_matches(&known, &wanted, framework.as_deref()).ok()?;
+                Some((task.clone(), agent, matches))
             });
         }
-        let Some(answer) = asked.join_next().await else { return found };
-        if let Ok(Some(answer)) = answer
-            && found
-                .as_ref()
-                .is_none_or(|(task, _)| last_status_time(task) < last_status_time(&answer.0))
+        let Some(answer) = asked.join_next().await else {
+            return found.map(|(task, agent)| (task, agent, all_matches));
+        };
+        let Ok(Some((task, agent, matches))) = answer else { continue };
+        all_matches += matches;
+        if found
+            .as_ref()
+            .is_none_or(|(newest, _)| last_status_time(newest) < last_status_time(&task))
         {
-            found = Some(answer);
+            found = Some((task, agent));
         }
     }
 }
@@ -325,6 +358,21 @@ mod tests {
         check("web", None, Ok("f1"));
         check("web", Some("f0"), Ok("f0"));
         check("old", None, Ok("f2"));
+    }
+
+    #[test]
+    fn names_chosen_task_only_if_several_match() {
+        let tasks = cluster();
+        let noted = |wanted: &str, framework: Option<&str>| {
+            let (task, matches) = task_and_matches(&tasks, wanted, framework).expect("a task");
+            choice_note(wanted, task, matches).unwrap_or_default()
+        };
+        assert_eq!(
+            noted("web", None).lines().next(),
+            Some("2 tasks match \"web\"; using the active task, web (framework f1)")
+        );
+        assert!(noted("old", None).contains("the most recently ended task, old (framework f2)"));
+        assert_eq!(noted("web", Some("f0")), "");
     }
 
     /// A command for a removed agent or task must not hit another agent or task.
