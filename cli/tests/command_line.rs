@@ -38,13 +38,20 @@ fn unreachable_master_error_shows_address_and_hint() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         assert_eq!(text(&output.stdout), "", "{arguments:?}");
         let stderr = text(&output.stderr);
-        let first = format!(
-            "error: no master answers at {address}; to start a local cluster, run `mezzo dev`\n"
-        );
+        let first = format!("error: no master answers at {address}\n");
         assert!(stderr.starts_with(&first), "{arguments:?}: {stderr}");
         assert!(stderr.contains("Connection refused"), "{arguments:?}: {stderr}");
         assert!(stderr.contains("hint: --master HOST:PORT[,HOST:PORT...]"), "{stderr}");
     }
+}
+
+#[test]
+fn unreachable_masters_error_names_every_address() {
+    let addresses = [nowhere(), nowhere(), nowhere()];
+    let output = mezzo(&["ps"], Some(addresses.join(",").as_str()));
+    let stderr = text(&output.stderr);
+    assert!(addresses.iter().all(|address| stderr.contains(address.as_str())), "{stderr}");
+    assert!(!stderr.contains("mezzo dev"), "{stderr}");
 }
 
 #[test]

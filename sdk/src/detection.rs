@@ -7,7 +7,7 @@ use mezzo_replicated_log_election::{
 };
 
 use crate::endpoint::Target;
-use crate::error::{ConnectError, ServerKind};
+use crate::error::{ConnectError, ServerKind, UnreachableAddresses};
 
 /// Resolves an address to a list of candidate servers.
 #[derive(Debug, Clone)]
@@ -69,16 +69,17 @@ impl Detector {
     /// Connects to the first candidate that answers.
     ///
     /// # Errors
-    /// Returns the error of the last candidate.
+    /// Returns the error of the last candidate. An `Unreachable` error names every unreachable candidate.
     pub(crate) async fn first<T, C: Future<Output = Result<T, ConnectError>>>(
         &self,
         connect: impl Fn(Target) -> C,
     ) -> Result<T, ConnectError> {
         let mut last = None;
+        let mut unreachable = UnreachableAddresses::default();
         for address in self.candidates().await? {
             match connect(self.target(&address)).await {
                 Ok(connected) => return Ok(connected),
-                Err(error) => last = Some(error),
+                Err(error) => last = Some(unreachable.merge(error)),
             }
         }
         Err(last.unwrap_or(no_address(self.server)))

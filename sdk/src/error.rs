@@ -46,13 +46,13 @@ pub enum ConnectError {
     },
 
     /// No server accepts connections at the address.
-    #[error("no {server} answers at {address}{}", next_step(*.server))]
+    #[error("no {server} answers at {address}{}", next_step(*.server, .address))]
     Unreachable {
         /// The kind of server.
         server: ServerKind,
-        /// The server's address, `host:port`.
+        /// The server's address, `host:port`. If several servers were unreachable, their addresses, separated by commas.
         address: String,
-        /// The underlying network error.
+        /// The underlying network error of the last address.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -108,10 +108,31 @@ pub enum ConnectError {
     },
 }
 
-fn next_step(server: ServerKind) -> &'static str {
-    match server {
-        ServerKind::Master => "; to start a local cluster, run `mezzo dev`",
-        ServerKind::Agent => "",
+/// Address of the master that `mezzo dev` starts, which is the default of `--master`.
+const DEV_MASTER: &str = "127.0.0.1:5050";
+
+fn next_step(server: ServerKind, address: &str) -> &'static str {
+    match (server, address) {
+        (ServerKind::Master, DEV_MASTER) => "; to start a local cluster, run `mezzo dev`",
+        _ => "",
+    }
+}
+
+/// The addresses that were unreachable during one attempt to connect. The candidates limit their number.
+#[derive(Debug, Default)]
+pub(crate) struct UnreachableAddresses(Vec<String>);
+
+impl UnreachableAddresses {
+    /// Records the address of an `Unreachable` error, and returns the error with all addresses recorded so far. Returns
+    /// any other error unchanged.
+    pub(crate) fn merge(&mut self, mut error: ConnectError) -> ConnectError {
+        if let ConnectError::Unreachable { address, .. } = &mut error {
+            if !self.0.contains(&*address) {
+                self.0.push(address.clone());
+            }
+            *address = self.0.join(", ");
+        }
+        error
     }
 }
 
@@ -396,6 +417,21 @@ mod tests {
         };
         assert!(!refused.is_temporary());
         assert!(ConnectError::NotReady { server, address, message }.is_temporary());
+    }
+
+    #[test]
+    fn advises_mezzo_dev_only_for_default_address() {
+        let mut unreachable = UnreachableAddresses::default();
+        let mut message = |address: &str| {
+            let (server, address) = (ServerKind::Master, address.to_owned());
+            let error = ConnectError::Unreachable { server, address, source: "refused".into() };
+            unreachable.merge(error).to_string()
+        };
+        assert_eq!(
+            message("127.0.0.1:5050"),
+            "no master answers at 127.0.0.1:5050; to start a local cluster, run `mezzo dev`"
+        );
+        assert_eq!(message("b:1"), "no master answers at 127.0.0.1:5050, b:1");
     }
 
     #[test]

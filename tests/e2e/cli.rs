@@ -85,12 +85,12 @@ fn interrupt_kills_task_and_waits_for_exit() {
 }
 
 #[test]
-fn unreachable_master_error_names_address_and_mezzo_dev() {
+fn unreachable_master_error_names_address() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let output = cluster.mezzo(&["--master", "127.0.0.1:1", "ps"]).expect("mezzo should run");
     assert_eq!(output.status.code(), Some(1));
     let error = text(&output.stderr);
-    assert!(error.contains("127.0.0.1:1") && error.contains("mezzo dev"), "{error}");
+    assert!(error.contains("127.0.0.1:1") && !error.contains("mezzo dev"), "{error}");
 }
 
 #[test]

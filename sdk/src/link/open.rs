@@ -9,7 +9,7 @@ use super::{Api, Broken, FIRST_SEQUENCE, Link, Received, over_grpc, over_http};
 use crate::backoff::random_seed;
 use crate::detection::{Detector, no_address};
 use crate::endpoint::Target;
-use crate::error::ConnectError;
+use crate::error::{ConnectError, UnreachableAddresses};
 use crate::http_api::Encoding;
 use crate::transport::Transport;
 use crate::v1::master::operator_client::OperatorClient;
@@ -77,6 +77,7 @@ impl Finder {
         self.likeliest = candidates.first().cloned();
         self.search.begin_round(candidates);
         let mut kept: Option<ConnectError> = None;
+        let mut unreachable = UnreachableAddresses::default();
         while let Next::Try(address) = self.search.step() {
             let target = self.detector.target(&address);
             let attempt = self.subscribe::<A>(&target, subscribe.clone());
@@ -89,7 +90,7 @@ impl Finder {
                 Ok(Err(OpenError::Failed(error @ ConnectError::Refused { .. }))) => {
                     return Err(error);
                 }
-                Ok(Err(OpenError::Failed(error))) => error,
+                Ok(Err(OpenError::Failed(error))) => unreachable.merge(error),
                 Ok(Err(OpenError::Redirect(leader))) => {
                     let message = format!("redirected to the leader {leader}");
                     self.search.refused(Some(leader));

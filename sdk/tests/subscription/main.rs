@@ -78,17 +78,16 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
 }
 
 #[tokio::test]
-async fn unreachable_error_names_address_and_next_step() {
+async fn unreachable_error_names_every_address() {
     for transport in EACH {
-        // Bind a port and release it, to get an address where no server listens.
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
-        let address = listener.local_addr().expect("address").to_string();
-        drop(listener);
-        let error = scheduler(&address, transport).start().await.expect_err("nobody there");
-        assert_eq!(
-            error.to_string(),
-            format!("no master answers at {address}; to start a local cluster, run `mezzo dev`")
-        );
+        // Bind ports and release them, to get addresses where no server listens.
+        let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("bind"));
+        let [a, b] = listeners.map(|listener| listener.local_addr().expect("address").to_string());
+        let addresses = format!("{a},{b}");
+        let error = scheduler(&addresses, transport).start().await.expect_err("nobody there");
+        let expected =
+            [format!("no master answers at {a}, {b}"), format!("no master answers at {b}, {a}")];
+        assert!(expected.contains(&error.to_string()), "{error}");
         assert!(error.is_temporary());
     }
 }
