@@ -380,6 +380,36 @@ pub fn find(program: &str) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
+/// Returns the path of a program. If the program is not on `PATH`, unpacks its Debian package in the target directory.
+/// Unlike an installation, unpacking starts no service and needs no root.
+///
+/// # Errors
+/// When the package cannot be downloaded, or lacks the program.
+pub fn find_or_unpack(program: &str, package: &str) -> Result<PathBuf> {
+    if let Some(path) = find(program) {
+        return Ok(path);
+    }
+    let directory = crate::cargo::binaries()?.join(package);
+    let path = directory.join("usr/bin").join(program);
+    if !path.exists() {
+        std::fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+        // apt's sandbox user cannot write below `target`.
+        let script = format!(
+            "apt-get --quiet -o APT::Sandbox::User=root download {package} && dpkg-deb --extract {package}_*.deb ."
+        );
+        let mut unpack = Command::new("sh");
+        unpack.current_dir(&directory).args(["-c", &script]);
+        crate::cargo::run(unpack).with_context(|| {
+            format!("cannot unpack {package}; run `apt-get update`, or put {program} on the PATH")
+        })?;
+    }
+    if !path.exists() {
+        bail!("the package {package} lacks {program}; put {program} on the PATH");
+    }
+    Ok(path)
+}
+
 /// Searches the main locations that clang-sys uses: `LIBCLANG_PATH`, Debian's LLVM directories and the library path.
 fn has_libclang() -> bool {
     if let Some(directory) = std::env::var_os("LIBCLANG_PATH") {

@@ -15,20 +15,7 @@ const PACKAGE: &str = "docker-registry";
 /// # Errors
 /// When the package cannot be downloaded.
 pub fn program() -> Result<PathBuf> {
-    let directory = cargo::binaries()?.join(PACKAGE);
-    let program = host::find(PACKAGE).unwrap_or_else(|| directory.join("usr/bin").join(PACKAGE));
-    if !program.exists() {
-        std::fs::create_dir_all(&directory)
-            .with_context(|| format!("cannot create {}", directory.display()))?;
-        // apt's sandbox user cannot write below `target`.
-        let script = format!(
-            "apt-get --quiet -o APT::Sandbox::User=root download {PACKAGE} && dpkg-deb --extract {PACKAGE}_*.deb ."
-        );
-        let mut unpack = Command::new("sh");
-        unpack.current_dir(&directory).args(["-c", &script]);
-        cargo::run(unpack)?;
-    }
-    Ok(program)
+    host::find_or_unpack(PACKAGE, PACKAGE)
 }
 
 /// Returns the command for a registry that listens on `address` and keeps its files in `directory`.
