@@ -4,9 +4,11 @@
 //!
 //! - `tutorial`: runs the commands of `docs/get-started.md`.
 //! - `samples`: runs the commands of the README and of some guides.
+//! - `alerts`: checks the alert rules with promtool.
 //! - `reference`: generates the reference pages from the code.
 //! - `links`: checks links and anchors in the built site.
 
+mod alerts;
 mod links;
 mod reference;
 mod samples;
@@ -47,12 +49,14 @@ pub fn run(options: &Options) -> Result<()> {
 ///
 /// # Errors
 /// When a page is not listed, a link is broken, or the tutorial, the samples or the alert rules do not match the binaries.
+/// Also when promtool rejects the alert rules.
 pub fn build(binaries: &Path) -> Result<()> {
     // The summary's links are relative to `docs/`; mdBook needs them relative to the repository's root.
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
     let generated = generate(binaries)?;
+    alerts::check(&read_source("docs/alerts.md")?).context("cannot verify docs/alerts.md")?;
 
     let directory = cargo::target()?.join("docs");
     if directory.exists() {

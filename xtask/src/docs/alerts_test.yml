@@ -1,0 +1,27 @@
+# Unit tests of the rules in docs/alerts.md, for `promtool test rules`. Each series has one value per minute.
+rule_files: [mezzo-rules.yml]
+evaluation_interval: 1m
+tests:
+  - name: MezzoTaskFailed fires for five minutes after the counter rises
+    interval: 1m
+    input_series:
+      - series: mezzo_master_tasks_failed_total{instance="a"}
+        values: 0+0x9 1+0x10
+    alert_rule_test:
+      - {alertname: MezzoTaskFailed, eval_time: 9m, exp_alerts: []}
+      - alertname: MezzoTaskFailed
+        eval_time: 10m
+        exp_alerts:
+          - exp_annotations: {summary: "A task failed. Run: mezzo ps --all"}
+      - {alertname: MezzoTaskFailed, eval_time: 16m, exp_alerts: []}
+
+  - name: MezzoTaskFailed does not fire when the counter restarts or the leader changes
+    interval: 1m
+    input_series:
+      - series: mezzo_master_tasks_failed_total{instance="a"}
+        values: 3+0x4 0+0x4 stale
+      - series: mezzo_master_tasks_failed_total{instance="b"}
+        values: _x10 0+0x4
+    alert_rule_test:
+      - {alertname: MezzoTaskFailed, eval_time: 6m, exp_alerts: []}
+      - {alertname: MezzoTaskFailed, eval_time: 12m, exp_alerts: []}
