@@ -90,17 +90,23 @@ pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer
     });
 }
 
-/// Registers the metrics for failed container destructions and for fetches.
-pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fetches: Fetches) {
+/// Registers the metrics for failed container destructions and for fetches. `cached_bytes` returns the size of the
+/// fetcher cache.
+pub(crate) fn register_containers(
+    metrics: &Metrics,
+    destroy_errors: Counter,
+    fetches: Fetches,
+    cached_bytes: impl Fn() -> u64 + Send + Sync + 'static,
+) {
     metrics.source(move |readings| {
         let errors = destroy_errors.get();
         readings.counter("containerizer/mesos/container_destroy_errors", errors);
         let Fetches { succeeded, failed } = &fetches;
         readings.counter("containerizer/fetcher/task_fetches_succeeded", succeeded.get());
         readings.counter("containerizer/fetcher/task_fetches_failed", failed.get());
-        // The size of the fetcher cache is not measured, so these Mesos gauges are always zero.
+        // Always zero: the cache has no fixed capacity, because it shares the free disk space with images.
         readings.gauge("containerizer/fetcher/cache_size_total_bytes", 0.0);
-        readings.gauge("containerizer/fetcher/cache_size_used_bytes", 0.0);
+        readings.gauge("containerizer/fetcher/cache_size_used_bytes", cached_bytes() as f64);
     });
 }
 
@@ -191,7 +197,7 @@ mod tests {
         let metrics = Metrics::new();
         metrics.source(|readings| read_view(&View::default(), readings));
         let (errors, fetches) = (Counter::default(), Fetches::default());
-        register_containers(&metrics, errors.clone(), fetches.clone());
+        register_containers(&metrics, errors.clone(), fetches.clone(), || 7);
         errors.inc();
         fetches.succeeded.add(3);
         fetches.failed.add(2);
@@ -206,7 +212,7 @@ mod tests {
             ("containerizer/fetcher/task_fetches_succeeded", 3.0),
             ("containerizer/fetcher/task_fetches_failed", 2.0),
             ("containerizer/fetcher/cache_size_total_bytes", 0.0),
-            ("containerizer/fetcher/cache_size_used_bytes", 0.0),
+            ("containerizer/fetcher/cache_size_used_bytes", 7.0),
         ] {
             assert_eq!(shown.get(name), Some(&value), "{name}");
         }

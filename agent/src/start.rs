@@ -400,10 +400,12 @@ impl Recovered {
         let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
         metrics::register_port(&metrics, limiter.clone());
         metrics::register_device_guard(&metrics, containers.clone());
+        let images = containers.images().clone();
         metrics::register_containers(
             &metrics,
             containers.destroy_errors().clone(),
             containers.fetches().clone(),
+            move || images.cached_file_bytes(),
         );
         let budget = Budget::new(MEMORY_BYTES);
         let meter = Meter::new(view.clone(), containers.clone(), clock);

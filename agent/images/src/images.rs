@@ -161,6 +161,11 @@ impl Images {
         self.store()?.cached_file(key, is_cancelled, fill)
     }
 
+    /// Returns the total length of the cached files, without any I/O. Returns 0 if the store was never opened.
+    pub fn cached_file_bytes(&self) -> u64 {
+        self.0.store.get().map_or(0, |store| store.cached_file_bytes())
+    }
+
     fn qualify(&self, reference: Reference) -> Reference {
         reference.qualified(self.0.config.default_host())
     }

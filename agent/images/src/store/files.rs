@@ -103,6 +103,10 @@ impl ImageStore {
         Ok(file)
     }
 
+    pub(crate) fn cached_file_bytes(&self) -> u64 {
+        self.index().files.values().map(|entry| entry.file.size_bytes()).sum()
+    }
+
     fn create_file<E>(
         &self,
         fill: impl FnOnce(&File) -> Result<(), E>,

@@ -19,6 +19,17 @@ fn read(file: &CachedFile) -> String {
 }
 
 #[test]
+fn counts_bytes_of_cached_files_until_they_are_pruned() {
+    let agent = Agent::new();
+    assert_eq!(agent.images.cached_file_bytes(), 0);
+    let files = [get(&agent, "a", "12345"), get(&agent, "b", "123")];
+    assert_eq!(agent.images.cached_file_bytes(), 8);
+    drop(files);
+    agent.images.prune(&[]).unwrap();
+    assert_eq!(agent.images.cached_file_bytes(), 0);
+}
+
+#[test]
 fn concurrent_callers_share_one_fill() {
     let (agent, fills, start) = (Agent::new(), AtomicUsize::new(0), Barrier::new(20));
     let fill = |mut file: &File| {
