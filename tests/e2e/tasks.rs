@@ -87,6 +87,7 @@ async fn exit_codes_and_signals_are_exact() {
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
     assert!(status.message().contains("no-such-user"), "{}", status.message());
+    assert_eq!(cluster.logged(mezzo_tests::Daemon::Agent, "could not launch a container"), 2);
 }
 
 #[tokio::test]

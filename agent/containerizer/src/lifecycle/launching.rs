@@ -87,7 +87,6 @@ impl ContainerTask {
 
     pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
         self.enter(State::NotStarted);
-        tracing::info!(container = %self.id, %stage, message, "could not launch a container");
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
             .await;
