@@ -82,7 +82,7 @@ fn unpack_gzip(mut content: impl Read, name: &Path, tree: &Tree) -> Result<(), F
     let path = name.with_extension("");
     let file = tree.create_file(&path)?;
     copy(&mut content, &file, &path)?;
-    tree.finish_file(&file, 0o644, None)
+    tree.finish_file(&file, &path, 0o644, None)
 }
 
 fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
@@ -108,7 +108,7 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
                 copy(&mut tape, &file, &path)?;
                 let modified =
                     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.modified));
-                tree.finish_file(&file, entry.mode, modified.filter(is_storable))?;
+                tree.finish_file(&file, &path, entry.mode, modified.filter(is_storable))?;
             }
         }
     }
@@ -164,7 +164,7 @@ fn unpack_zip(
         } else {
             let file = tree.create_file(&path)?;
             copy(&mut content, &file, &path)?;
-            tree.finish_file(&file, mode.unwrap_or(0o644), None)?;
+            tree.finish_file(&file, &path, mode.unwrap_or(0o644), None)?;
         }
         unpacked = content.passed;
     }

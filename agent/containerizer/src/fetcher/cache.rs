@@ -7,7 +7,7 @@ use mezzo_agent_sys::FileAccess;
 use sha2::{Digest, Sha256};
 
 use super::Context;
-use super::download::{self, WEB_MODE};
+use super::download::{self, Destination, WEB_MODE};
 use super::error::FetchFault;
 use super::source::Source;
 use crate::chain;
@@ -17,7 +17,7 @@ pub(super) fn download(
     store: &Images,
     uri: &str,
     source: &Source,
-    file: &File,
+    to: Destination<'_>,
     user: Option<FileAccess<'_>>,
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
@@ -25,7 +25,9 @@ pub(super) fn download(
     // is hashed because the URI may contain a password.
     let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), context.principal, uri)));
     let is_cancelled = || context.check_cancelled().is_err();
-    let fill = |entry: &File| download::download(source, entry, user, context).map(drop);
+    let fill = |entry: &File| {
+        download::download(source, Destination::Cache(entry), user, context).map(drop)
+    };
     let cached =
         store.cached_file(&format!("{key:x}"), &is_cancelled, fill).map_err(
             |error| match error {
@@ -34,6 +36,6 @@ pub(super) fn download(
                 other => FetchFault::Cache(chain(&other)),
             },
         )?;
-    download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, file, context)?;
+    download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, to, context)?;
     Ok(WEB_MODE)
 }

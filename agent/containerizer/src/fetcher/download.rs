@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use mezzo_agent_sys::FileAccess;
 use sha2::{Digest, Sha256, Sha512};
@@ -22,11 +23,37 @@ pub(super) const WEB_MODE: u32 = 0o644;
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 
-/// Copies the content of `source` to the new `file` and verifies its checksum. Local files are read as `user`. Returns
+/// The new file that a copy writes to.
+#[derive(Clone, Copy)]
+pub(super) enum Destination<'a> {
+    /// A file in the sandbox, with its path relative to the sandbox.
+    Sandbox { file: &'a File, path: &'a Path },
+    /// A file in the fetcher cache.
+    Cache(&'a File),
+}
+
+impl<'a> Destination<'a> {
+    fn file(self) -> &'a File {
+        match self {
+            Destination::Sandbox { file, .. } | Destination::Cache(file) => file,
+        }
+    }
+
+    fn write_fault(self, source: io::Error) -> FetchFault {
+        match self {
+            Destination::Sandbox { path, .. } => {
+                FetchFault::Sandbox { step: "write", path: path.display().to_string(), source }
+            }
+            Destination::Cache(_) => FetchFault::Cache(source.to_string()),
+        }
+    }
+}
+
+/// Copies the content of `source` to a new file and verifies its checksum. Local files are read as `user`. Returns
 /// the permission bits that the copy should get.
 pub(super) fn download(
     source: &Source,
-    file: &File,
+    to: Destination<'_>,
     user: Option<FileAccess<'_>>,
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
@@ -35,20 +62,16 @@ pub(super) fn download(
     let mode = match &source.place {
         Location::Local(path) => {
             let mut content = local::open(path, user, context.hidden)?;
-            copy(&mut content, file, &mut hasher, context, |_, error| {
-                FetchFault::ReadSource(error)
-            })?;
+            copy(&mut content, to, &mut hasher, context, |_, error| FetchFault::ReadSource(error))?;
             let metadata = content.metadata().map_err(FetchFault::ReadSource)?;
             metadata.permissions().mode() & LOCAL_MODES | READABLE
         }
         Location::Web(url) => {
             let mut content = WebAnswer::to(url, context)?;
-            copy(&mut content, file, &mut hasher, context, |bytes, error| {
-                match error.downcast() {
-                    Ok(FetchFault::Request(error)) => FetchFault::BrokeOff { bytes, error },
-                    Ok(fault) => fault,
-                    Err(error) => FetchFault::BrokeOff { bytes, error: error.to_string() },
-                }
+            copy(&mut content, to, &mut hasher, context, |bytes, error| match error.downcast() {
+                Ok(FetchFault::Request(error)) => FetchFault::BrokeOff { bytes, error },
+                Ok(fault) => fault,
+                Err(error) => FetchFault::BrokeOff { bytes, error: error.to_string() },
             })?;
             WEB_MODE
         }
@@ -60,7 +83,7 @@ pub(super) fn download(
 /// Copies a file whose checksum has been verified already.
 pub(super) fn copy_file(
     from: &mut File,
-    to: &File,
+    to: Destination<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
     copy(from, to, &mut Hasher::None, context, |_, error| FetchFault::ReadSource(error))
@@ -69,20 +92,19 @@ pub(super) fn copy_file(
 /// Copies to the end of the input. `fault` converts a read error, given the number of bytes copied so far.
 fn copy(
     from: &mut impl Read,
-    to: &File,
+    to: Destination<'_>,
     hasher: &mut Hasher,
     context: &Context<'_>,
     fault: impl Fn(u64, io::Error) -> FetchFault,
 ) -> Result<(), FetchFault> {
-    let failed =
-        |source| FetchFault::Sandbox { step: "write", path: "the file".to_owned(), source };
-    let mut to = SparseWriter::new(to);
+    let failed = move |source: io::Error| to.write_fault(source);
+    let mut writer = SparseWriter::new(to.file());
     let mut chunk = vec![0; CHUNK];
     let mut copied = 0u64;
     loop {
         context.check_cancelled()?;
         let length = match from.read(&mut chunk) {
-            Ok(0) => return to.finish().map_err(failed),
+            Ok(0) => return writer.finish().map_err(failed),
             Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(fault(copied, error)),
@@ -93,7 +115,7 @@ fn copy(
             return Err(FetchFault::TooLarge { limit });
         }
         hasher.update(&chunk[..length]);
-        to.write(&chunk[..length]).map_err(failed)?;
+        writer.write(&chunk[..length]).map_err(failed)?;
     }
 }
 

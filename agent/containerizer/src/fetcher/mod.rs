@@ -51,6 +51,7 @@ pub use error::{FetchError, FetchFault};
 use crate::sandbox::Owner;
 use archive::Kind;
 use decoder::LargeArchives;
+use download::Destination;
 use source::Source;
 use tree::Tree;
 
@@ -198,12 +199,13 @@ fn fetch_one(
         });
     }
     let file = tree.create_file(&name)?;
+    let to = Destination::Sandbox { file: &file, path: &name };
     let mode = match cache.filter(|_| uri.cache() && source.is_remote()) {
-        Some(store) => cache::download(store, &uri.value, &source, &file, user, context)?,
-        None => download::download(&source, &file, user, context)?,
+        Some(store) => cache::download(store, &uri.value, &source, to, user, context)?,
+        None => download::download(&source, to, user, context)?,
     };
     let executable = uri.executable();
-    tree.finish_file(&file, if executable { 0o755 } else { mode }, None)?;
+    tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;
     if !executable
         && uri.extract()
         && let Some(kind) = Kind::of(&name)

@@ -3,7 +3,7 @@ mod archives;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::sync::mpsc;
 use std::thread;
@@ -100,6 +100,33 @@ impl Fixture {
     fn mode(&self, name: &str) -> u32 {
         fs::symlink_metadata(self.sandbox().join(name)).unwrap().permissions().mode() & 0o7777
     }
+}
+
+#[test]
+fn write_errors_name_the_destination() {
+    let place = Fixture::new();
+    let source = place.source("source", b"content");
+    // A descriptor with O_PATH allows neither writing nor changing the mode.
+    let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(&source).unwrap();
+    let path = Path::new("bin/tool");
+    let context = Context {
+        limits: Limits::default(),
+        hidden: &[],
+        cancel: &Arc::default(),
+        principal: None,
+        large_archives: &LargeArchives::default(),
+    };
+    for (to, expected) in [
+        (Destination::Sandbox { file: &file, path }, "could not write `bin/tool` in the sandbox"),
+        (Destination::Cache(&file), "could not use the agent's fetcher cache"),
+    ] {
+        let mut from = File::open(&source).unwrap();
+        let fault = download::copy_file(&mut from, to, &context).unwrap_err();
+        assert!(fault.to_string().starts_with(expected), "{fault}");
+    }
+    let tree = Tree::open(&place.sandbox(), None).unwrap();
+    let fault = tree.finish_file(&file, path, 0o644, None).unwrap_err();
+    assert!(fault.to_string().contains("the permissions of `bin/tool`"), "{fault}");
 }
 
 #[test]

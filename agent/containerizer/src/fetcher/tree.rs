@@ -46,14 +46,14 @@ impl Tree {
         Ok(File::from(file))
     }
 
-    /// Sets the owner, permissions and modification time of a written file.
+    /// Sets the owner, permissions and modification time of a written file. `path` names the file in errors.
     pub(super) fn finish_file(
         &self,
         file: &File,
+        path: &Path,
         mode: u32,
         modified: Option<SystemTime>,
     ) -> Result<(), FetchFault> {
-        let path = Path::new("the file");
         if let Some(owner) = self.owner {
             fchown(file, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))
                 .map_err(|errno| fault("change the owner of", path, errno))?;
