@@ -48,6 +48,8 @@ pub enum SecretError {
     },
     #[error("secret '{name}' is larger than {MAX_BYTES} bytes")]
     Large { name: String },
+    #[error("the secret's value has {bytes} bytes; the limit is {MAX_BYTES} bytes")]
+    LargeValue { bytes: usize },
 }
 
 /// The source of referenced secrets.
@@ -96,7 +98,7 @@ impl Secrets {
     ) -> Result<Vec<u8>, SecretError> {
         match (secret.r#type(), &secret.value, &secret.reference) {
             (Type::Value, Some(value), _) if value.data.len() as u64 > MAX_BYTES => {
-                Err(SecretError::Large { name: "given by value".to_owned() })
+                Err(SecretError::LargeValue { bytes: value.data.len() })
             }
             (Type::Value, Some(value), _) => Ok(value.data.to_vec()),
             (Type::Value, None, _) => Err(SecretError::Withheld),
@@ -220,5 +222,19 @@ mod tests {
         assert!(error.to_string().contains("'token' is referenced"), "{error}");
         let withheld = v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
         assert!(matches!(secrets.resolve(&withheld, of("*")), Err(SecretError::Withheld)));
+    }
+
+    #[test]
+    fn oversized_value_error_gives_size_and_limit() {
+        let value = v1::secret::Value { data: vec![b'x'; MAX_BYTES as usize + 1].into() };
+        let secret =
+            v1::Secret { r#type: Some(Type::Value as i32), value: Some(value), reference: None };
+        let framework = v1::FrameworkInfo::default();
+        let recipient = Recipient { framework: &framework, role: "*" };
+        let error = Secrets::default().resolve(&secret, recipient).expect_err("too large");
+        assert_eq!(
+            error.to_string(),
+            "the secret's value has 131073 bytes; the limit is 131072 bytes"
+        );
     }
 }
