@@ -23,6 +23,7 @@
 //! `docs/simulation.md` explains how to run, replay and extend the simulation.
 
 mod agent;
+#[expect(dead_code, reason = "simulated disks never stay full, so no effect is released early")]
 #[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
 mod describe;
