@@ -150,10 +150,10 @@ pub enum WriteError {
         source: EngineError,
     },
 
-    /// The quota was exceeded and has space again, so the store must be reopened. RocksDB recovers by itself from a
-    /// full disk, but not from an exceeded quota.
+    /// The disk has space again, but the store must be reopened. RocksDB usually recovers by itself from a full disk,
+    /// but not from an exceeded quota or a lack of inodes.
     #[error(
-        "the disk quota of store {dir} was used up and has free space again; start this process \
+        "the disk or the quota of store {dir} was used up and has free space again; start this process \
          again to reopen the store"
     )]
     Reopen { dir: PathBuf },

@@ -19,7 +19,7 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 
 use crate::batch::{Batch, BatchOp};
 use crate::directory::DirectoryIdentity;
-use crate::disk_space::{Shortage, SpaceMonitor};
+use crate::disk_space::{Shortage, SpaceMonitor, is_low_on_space};
 use crate::error::{OutOfSpace, WriteError};
 use crate::held::{Held, Notice};
 use crate::layout::{SYNCED_KEY, synced_value};
@@ -36,6 +36,10 @@ const SYNC_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Retry interval on a full disk. RocksDB itself checks every five seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time that RocksDB gets to resume once the disk has space again. It retries every five seconds, but never if it could not create
+/// a new WAL file.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Approximate overhead per change in a RocksDB batch, in bytes.
 const CHANGE_BYTES: usize = 16;
@@ -89,6 +93,8 @@ struct State {
     draining: bool,
     /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
+    /// The time since which the disk has had space again, while RocksDB still refuses to write.
+    space_since: Option<Instant>,
     /// The kind of the current out-of-space error.
     out_of_space: Option<OutOfSpace>,
     latency: SyncLatency,
@@ -481,7 +487,8 @@ impl GroupCommit {
     }
 
     /// Checks whether RocksDB accepts writes again, by trying a write without data. RocksDB never recovers from a
-    /// quota error. In that case, once the quota has space, this fails the store with [`WriteError::Reopen`].
+    /// quota error. In that case, once the quota has space, this fails the store with [`WriteError::Reopen`]. The same
+    /// happens after [`RESUME_TIMEOUT`].
     fn try_again(&self) {
         let state = self.state();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
@@ -497,7 +504,7 @@ impl GroupCommit {
             Ok(()) => {
                 let mut state = self.state();
                 let since = state.full_since.take();
-                state.out_of_space = None;
+                (state.out_of_space, state.space_since) = (None, None);
                 let (held, waiting) = (state.held.len(), state.waiting.len());
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
@@ -509,8 +516,16 @@ impl GroupCommit {
             }
             // Record errors other than out-of-space as fatal; the main loop handles them.
             Err(error) => {
+                let has_space = !is_low_on_space(&self.dir);
                 let mut state = self.state();
+                state.space_since =
+                    has_space.then(|| state.space_since.unwrap_or_else(Instant::now));
+                let is_stuck =
+                    state.space_since.is_some_and(|since| since.elapsed() > RESUME_TIMEOUT);
                 match WriteError::out_of_space(&error) {
+                    Some(OutOfSpace::Space) if is_stuck => {
+                        self.remember(&mut state, WriteError::Reopen { dir: self.dir.clone() });
+                    }
                     Some(out_of_space) => state.out_of_space = Some(out_of_space),
                     None => {
                         let error = WriteError::from_engine(self.dir.clone(), error);

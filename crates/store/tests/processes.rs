@@ -177,6 +177,26 @@ mod child {
     }
 
     #[test]
+    #[ignore = "the other half of lack_of_inodes_holds_writes_and_requires_reopen"]
+    fn outlives_a_lack_of_inodes() {
+        let store = store().expect("the store should open");
+        let filler = store.dir().with_file_name("filler");
+        fs::create_dir(&filler).expect("the directory should be created");
+        (0..).find(|number| fs::write(filler.join(number.to_string()), "").is_err());
+        let (tell, told) = std::sync::mpsc::channel();
+        (0_u64..).find(|number| {
+            let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
+            let tell = tell.clone();
+            let told = move |outcome| tell.send(outcome).expect("the test should listen");
+            store.write_or_hold(batch, told).expect("the write should wait") == Progress::Held
+        });
+        say(store.check_disk_space().expect_err("the store should reject new work"));
+        fs::remove_dir_all(&filler).expect("the files should be removed");
+        told.recv().expect("the writer should be notified").expect_err("RocksDB cannot resume");
+        say(store.failure().expect("the store should ask to be reopened"));
+    }
+
+    #[test]
     #[ignore = "the first half of kill_9_on_full_disk_keeps_logged_batches_intact"]
     fn waits_on_a_full_disk_until_killed() {
         let store = store().expect("opens");
@@ -366,6 +386,18 @@ fn writes_wait_for_space_on_full_disk() {
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
     assert_eq!(other.next().as_deref(), Some("done"));
     assert!(other.child.wait().expect("ends").success());
+}
+
+/// Regression test: after RocksDB had failed to create a file, the store waited forever although the disk had space again.
+#[test]
+fn lack_of_inodes_holds_writes_and_requires_reopen() {
+    let (_dir, mounted, store) = mountable();
+    let setup = format!("mount -t tmpfs -o size=64m,nr_inodes=256 tmpfs '{}'", mounted.display());
+    let mut other = Other::start("outlives_a_lack_of_inodes", &store, Some(&setup));
+    let full = other.next().expect("the child should use up the inodes");
+    assert!(full.contains("has too many files"), "{full}");
+    let reopen = other.next().expect("the child should free the inodes");
+    assert!(reopen.contains("was used up and has free space again"), "{reopen}");
 }
 
 /// RocksDB cannot recover from an exceeded quota by itself. Writes wait until there is space to reopen the store.
