@@ -3,21 +3,28 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::budget::Charge;
 use crate::digest::Digest;
 use crate::image_config::ImageConfig;
 use crate::reference::Reference;
 use crate::store::Layer;
 use crate::users::{Accounts, ImageUser, UserError};
 
+/// Estimated memory of the index entries of an image, and of each of its layers.
+const ENTRY_BYTES: usize = 1024;
+const LAYER_BYTES: usize = 256;
+
 /// An unpacked image. Garbage collection keeps its layers while this value or a clone exists.
 #[derive(Clone)]
 pub struct Image {
     pub(crate) reference: Arc<Reference>,
     pub(crate) content: Arc<Content>,
+    /// `None` until the image is handed to a requester, and after a restart.
+    pub(crate) _charge: Option<Arc<Charge>>,
 }
 
 /// The identity of a stored image.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ImageKey {
     /// The reference without tag and digest.
     pub(crate) location: String,
@@ -30,11 +37,17 @@ pub(crate) struct Content {
     pub(crate) config: ImageConfig,
     pub(crate) accounts: Accounts,
     pub(crate) layers: Vec<Arc<Layer>>,
+    /// Approximate memory that the image takes in the index.
+    pub(crate) memory_bytes: usize,
     digest: String,
     layer_numbers: Vec<u64>,
 }
 
 impl Image {
+    pub(crate) fn new(reference: Arc<Reference>, content: Arc<Content>) -> Image {
+        Image { reference, content, _charge: None }
+    }
+
     /// Returns the requested reference, with the host of the default registry if it had no host.
     pub fn reference(&self) -> &Reference {
         &self.reference
@@ -82,7 +95,19 @@ impl Content {
         layers: Vec<Arc<Layer>>,
     ) -> Content {
         let layer_numbers = layers.iter().map(|layer| layer.number).collect();
-        Content { digest: key.digest.to_string(), key, config, accounts, layers, layer_numbers }
+        let memory_bytes = ENTRY_BYTES
+            + LAYER_BYTES * layers.len()
+            + config.memory_bytes()
+            + accounts.memory_bytes();
+        Content {
+            digest: key.digest.to_string(),
+            key,
+            config,
+            accounts,
+            layers,
+            memory_bytes,
+            layer_numbers,
+        }
     }
 }
 

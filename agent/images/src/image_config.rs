@@ -98,13 +98,20 @@ impl ImageConfig {
         Ok((config, chain(diff_ids)))
     }
 
-    fn check(&self) -> Result<(), ManifestError> {
+    fn strings(&self) -> impl Iterator<Item = &String> {
         let lists = [&self.env, &self.entrypoint, &self.cmd].into_iter().flatten();
-        let strings = lists.chain([&self.user, &self.working_dir]);
-        if strings.clone().any(|text| text.contains('\0')) {
+        lists.chain([&self.user, &self.working_dir])
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.strings().map(|text| size_of::<String>() + text.len()).sum()
+    }
+
+    fn check(&self) -> Result<(), ManifestError> {
+        if self.strings().any(|text| text.contains('\0')) {
             return Err(ManifestError::Invalid("its configuration contains a NUL byte"));
         }
-        if strings.map(|text| size_of::<String>() + text.len()).sum::<usize>() > CONFIG_BYTES_MAX {
+        if self.memory_bytes() > CONFIG_BYTES_MAX {
             return Err(ManifestError::Invalid(
                 "its environment variables and command together exceed 256 KiB",
             ));

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use crate::budget::Budgets;
 use crate::config::ImagesConfig;
 use crate::image::Image;
 use crate::pull::{Flights, Pull, PullError, PullRequest};
@@ -28,6 +29,7 @@ struct Shared {
     /// Held while the store is being opened, so that only one thread opens it.
     opening: Mutex<()>,
     flights: Flights,
+    budgets: Budgets,
 }
 
 impl Images {
@@ -38,6 +40,7 @@ impl Images {
             store: OnceLock::new(),
             opening: Mutex::default(),
             flights: Flights::default(),
+            budgets: Budgets::default(),
         }))
     }
 
@@ -51,7 +54,7 @@ impl Images {
     ///
     /// # Errors
     /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
-    /// or if the disk is still full after garbage collection.
+    /// if the disk is still full after garbage collection, or if the owner uses too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
         let PullRequest { reference, always_pull, credentials, owner, progress } = request;
         let store = match self.0.store.get() {
@@ -64,11 +67,12 @@ impl Images {
         let reference = Arc::new(self.qualify(reference));
         let access = Access::of(credentials.as_deref());
         if !always_pull && let Some(image) = store.cached_image(&reference, access) {
-            return Ok(image);
+            return self.0.budgets.charge(owner, image);
         }
         let config = self.0.config.clone();
         let pull = Pull { config, store, reference, always_pull, credentials, access };
-        self.0.flights.join(pull, owner, progress).await
+        let image = self.0.flights.join(pull, owner.clone(), progress).await?;
+        self.0.budgets.charge(owner, image)
     }
 
     /// Protects `images` from garbage collection with a persistent lease of `holder`, such as a container id.

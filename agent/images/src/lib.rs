@@ -32,6 +32,7 @@
 //! - Sources: `registry`, `local`.
 //! - Work: `pull`, `unpack`, `store`.
 
+mod budget;
 mod config;
 mod digest;
 mod image;

@@ -62,6 +62,10 @@ const ROOT: User<'static> = User { name: "root", uid: 0, gid: 0, home: "/" };
 const ROOT_GROUP: Group<'static> = Group { name: "root", gid: 0, members: "" };
 
 impl Accounts {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.passwd.len() + self.group.len()
+    }
+
     /// Reads the files as an overlay of `layers` would show them. A missing file counts as empty.
     pub(crate) fn read(layers: &[PathBuf]) -> Result<Accounts, UnpackError> {
         let view = MergedView::new(layers.to_vec());

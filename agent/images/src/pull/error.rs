@@ -45,6 +45,13 @@ pub enum PullError {
     )]
     DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
 
+    #[error(
+        "the configurations and user lists of the images that this principal uses on the agent exceed {} MiB; use fewer \
+         different images at a time",
+        limit_bytes >> 20
+    )]
+    TooManyImages { limit_bytes: usize },
+
     #[error(transparent)]
     Store(#[from] StoreError),
 

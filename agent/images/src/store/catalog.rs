@@ -54,7 +54,7 @@ impl ImageStore {
         let mut index = self.index();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
         entry.last_used_micros = now_micros();
-        Some(Image { reference: reference.clone(), content: entry.content.clone() })
+        Some(Image::new(reference.clone(), entry.content.clone()))
     }
 
     /// Leases a stored image for a request that has just received its manifest from the source.
@@ -84,7 +84,7 @@ impl ImageStore {
             index.move_tag(&reference.tag, &content.key, &mut batch);
         }
         let ticket = (!batch.is_empty()).then(|| self.records.write_synced(batch)).transpose()?;
-        Ok((Image { reference, content }, ticket))
+        Ok((Image::new(reference, content), ticket))
     }
 
     pub(crate) fn list(&self) -> Vec<ImageSummary> {

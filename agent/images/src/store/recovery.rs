@@ -126,7 +126,7 @@ impl Recovery<'_> {
         let image = |record: &LeaseRecord| {
             let reference = record.reference.parse().ok()?;
             let entry = self.index.images.get(&ImageKey::new(&reference, record.digest))?;
-            Some(Image { reference: Arc::new(reference), content: entry.content.clone() })
+            Some(Image::new(Arc::new(reference), entry.content.clone()))
         };
         let images = records.iter().map(image).collect::<Option<_>>()?;
         self.index.leases.insert(holder.to_owned(), images);

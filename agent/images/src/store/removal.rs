@@ -1,5 +1,6 @@
 //! Takes entries out of the index under its lock, and deletes their data afterwards.
 
+use std::collections::BinaryHeap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};
@@ -25,6 +26,9 @@ const LEFTOVER_THRESHOLD: usize = 50_000;
 /// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's memory.
 const IMAGES_MAX: usize = 1_000;
 const FILES_MAX: usize = 50_000;
+
+/// Memory that unused images may take. A thousand typical images need less than a quarter of it.
+const UNUSED_BYTES_MAX: usize = 64 << 20;
 
 enum Candidate {
     Image(ImageKey),
@@ -66,6 +70,30 @@ impl Removal<'_> {
         let layers = Vec::from_iter(layers.map(|(chain_id, _)| *chain_id));
         blobs.into_iter().for_each(|origin| self.blob(origin));
         layers.into_iter().for_each(|chain_id| self.layer(chain_id));
+    }
+
+    /// Removes unused images while they take too much memory. The largest go first, so that inflated images do not displace the
+    /// images of other owners.
+    pub(super) fn largest_in_memory(&mut self) {
+        let unused = self
+            .index
+            .images
+            .values()
+            .map(|entry| &entry.content)
+            .filter(|content| !is_leased(content));
+        let mut bytes: usize = unused.clone().map(|content| content.memory_bytes).sum();
+        if bytes <= UNUSED_BYTES_MAX {
+            return;
+        }
+        let mut candidates = BinaryHeap::from_iter(
+            unused.map(|content| (content.memory_bytes, content.key.clone())),
+        );
+        while bytes > UNUSED_BYTES_MAX
+            && let Some((size, key)) = candidates.pop()
+        {
+            self.image(&key);
+            bytes -= size;
+        }
     }
 
     pub(super) fn least_recently_used(&mut self, missing_bytes: u64, excluded: &[Reference]) {

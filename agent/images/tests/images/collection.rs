@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use mezzo_agent_images::{Image, ImageSummary, RemoveError};
+use serde_json::json;
 
 use crate::support::archive::{archive, file};
 use crate::support::image::{Compression, TestImage};
@@ -211,4 +212,32 @@ async fn sizes_that_an_image_only_claims_evict_nothing() {
         agent.pull(&registry.push("hostile", image)).await.unwrap_err();
         assert_eq!(repositories(&agent), ["cached"]);
     }
+}
+
+/// Regression test: a thousand names of one inflated image took 800 MB of the agent's memory.
+#[tokio::test]
+async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
+    let agent = Agent::new();
+    agent.load("typical", &zeros("a", 0)).await.unwrap();
+    let ballast = "x".repeat(250_000);
+    let inflated = TestImage::of_files(&[
+        ("etc/passwd", ballast.as_bytes()),
+        ("etc/group", ballast.as_bytes()),
+    ])
+    .configure(|config| config["config"] = json!({"Env": [ballast]}));
+    let load = async |number| agent.load(&format!("inflated-{number}"), &inflated).await;
+
+    let mut used = Vec::new();
+    for number in 0..44 {
+        used.push(load(number).await.unwrap());
+    }
+    assert_fails(load(44).await, "use fewer different images");
+    load(0).await.expect("an image in use should cost nothing more");
+    drop(used);
+
+    for number in 44..100 {
+        load(number).await.unwrap();
+    }
+    let names = repositories(&agent);
+    assert!(names.len() < 95 && names.contains(&"typical".to_owned()), "{names:?}");
 }
