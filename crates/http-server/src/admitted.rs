@@ -1,11 +1,15 @@
 //! Tracks the requests of an admitted connection.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
 
 use mezzo_access::Authenticated;
 use tokio::sync::Notify;
 
 use crate::connection_limiter::{ConnectionLimiter, lock};
+
+/// Number of open requests at which the server stops reading from an unauthenticated connection.
+const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 
 /// An admitted connection. Dropping it frees its slot in the limiter.
 #[derive(Debug)]
@@ -24,6 +28,8 @@ struct Activity {
     eviction_key: Option<u64>,
     /// Number of requests received so far.
     requests: u64,
+    /// The connection's task, while it waits for a request to end.
+    reader: Option<Waker>,
 }
 
 impl Admitted {
@@ -34,8 +40,12 @@ impl Admitted {
                 true => eviction_queue.add_unauthenticated(&authenticated, &leave),
                 false => eviction_queue.add_idle(&leave),
             });
-        let activity =
-            Mutex::new(Activity { busy: 0, eviction_key: Some(eviction_key), requests: 0 });
+        let activity = Mutex::new(Activity {
+            busy: 0,
+            eviction_key: Some(eviction_key),
+            requests: 0,
+            reader: None,
+        });
         Arc::new(Admitted { limiter, leave, authenticated, activity })
     }
 
@@ -53,6 +63,18 @@ impl Admitted {
             self.stay(&mut activity);
         }
         Busy { admitted: Arc::clone(self) }
+    }
+
+    /// Waits while an unauthenticated peer has too many open requests. `with_requests` polls again after an authentication.
+    pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
+        if self.is_unauthenticated() {
+            let mut activity = self.activity();
+            if activity.busy >= UNAUTHENTICATED_OPEN_MAX {
+                activity.reader = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(())
     }
 
     pub(crate) fn is_busy(&self) -> bool {
@@ -120,6 +142,9 @@ impl Drop for Busy {
     fn drop(&mut self) {
         let mut activity = self.admitted.activity();
         activity.busy -= 1;
+        if let Some(reader) = activity.reader.take() {
+            reader.wake();
+        }
         if activity.busy == 0 && !self.admitted.is_unauthenticated() {
             self.admitted.settle(&mut activity);
         }

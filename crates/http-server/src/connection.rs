@@ -6,7 +6,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -17,6 +17,7 @@ use crate::admitted::Admitted;
 use crate::control_frames::ControlFrames;
 use crate::limits::Limits;
 use crate::metered_socket::MeteredSocket;
+use crate::stream_pacer::StreamPacer;
 use crate::unread::{ConnectionMemory, Counted};
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
@@ -41,6 +42,7 @@ pub(crate) struct Connection {
     admitted: Arc<Admitted>,
     reading: Reading,
     control_frames: ControlFrames,
+    pacer: StreamPacer,
     read_deadline: Deadline,
     write_deadline: Deadline,
     memory: Arc<ConnectionMemory>,
@@ -104,6 +106,7 @@ impl Connection {
             admitted,
             reading,
             control_frames: ControlFrames::new(now),
+            pacer: StreamPacer::default(),
             read_deadline,
             write_deadline: Deadline::default(),
             memory,
@@ -167,11 +170,16 @@ impl AsyncRead for Connection {
                 this.overdue(context, "the peer did not send a request in time")
             ));
         }
+        ready!(this.admitted.poll_may_read(context));
         let before = buffer.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
+        let read = match ready!(this.pacer.poll_held(context, buffer)) {
+            true => Poll::Ready(Ok(())),
+            false => Pin::new(&mut this.stream).poll_read(context, buffer),
+        };
         let new = buffer.filled().get(before..).unwrap_or_default();
         if new.is_empty() {
             if read.is_pending() {
+                this.pacer.pause();
                 this.count_incomplete(buffer.remaining());
             }
             return read;
@@ -180,6 +188,10 @@ impl AsyncRead for Connection {
         let part = new.len().min(HTTP2.len() - reading.length);
         reading.first[reading.length..][..part].copy_from_slice(&new[..part]);
         reading.length += part;
+        if this.may_be_http2() {
+            this.pacer.limit(buffer, before);
+        }
+        let (new, reading) = (&buffer.filled()[before..], &mut this.reading);
         let first = reading.head == 0;
         reading.head = reading.head.saturating_add(new.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {

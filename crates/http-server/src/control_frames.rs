@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WINDOW_UPDATE};
+
 /// Number of control frames that a peer may send in one burst.
 const BURST: u64 = 1000;
 
@@ -29,29 +31,13 @@ const BYTES_PER_UPDATE: u64 = 8;
 /// Maximum allowance that a connection can accumulate.
 const SAVED_MAX: u64 = 10_000;
 
-/// Length of the preface that begins every HTTP/2 connection.
-const PREFACE_BYTES: usize = 24;
-
-/// Size of a frame header: length, type, flags and stream id.
-const HEAD_BYTES: usize = 9;
-
-/// Frame types (RFC 9113, section 6).
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const WINDOW_UPDATE: u8 = 8;
-const CONTINUATION: u8 = 9;
-
 /// Number of window updates that the peer may send for each request without using its allowance.
 const UPDATES_PER_REQUEST: u64 = 2;
 
 /// Counts the control frames of one connection.
 #[derive(Debug)]
 pub(crate) struct ControlFrames {
-    head: [u8; HEAD_BYTES],
-    /// Bytes of the next frame header that have arrived.
-    arrived: usize,
-    /// Bytes to skip before the next frame header.
-    skip: usize,
+    scanner: FrameScanner,
     allowed: u64,
     /// Allowance for window updates, in addition to `allowed`.
     allowed_updates: u64,
@@ -64,9 +50,7 @@ pub(crate) struct ControlFrames {
 impl ControlFrames {
     pub(crate) fn new(now: Instant) -> Self {
         ControlFrames {
-            head: [0; HEAD_BYTES],
-            arrived: 0,
-            skip: PREFACE_BYTES,
+            scanner: FrameScanner::default(),
             allowed: BURST,
             allowed_updates: 0,
             sent: 0,
@@ -82,20 +66,7 @@ impl ControlFrames {
 
     /// Scans received bytes. Returns whether the peer has exceeded the limit.
     pub(crate) fn received(&mut self, now: Instant, mut bytes: &[u8]) -> bool {
-        while !bytes.is_empty() {
-            let skipped = self.skip.min(bytes.len());
-            self.skip -= skipped;
-            bytes = &bytes[skipped..];
-            let part = (HEAD_BYTES - self.arrived).min(bytes.len());
-            self.head[self.arrived..][..part].copy_from_slice(&bytes[..part]);
-            self.arrived += part;
-            bytes = &bytes[part..];
-            if self.arrived < HEAD_BYTES {
-                return false;
-            }
-            let [high, middle, low, kind, ..] = self.head;
-            self.arrived = 0;
-            self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;
+        while let Some(kind) = self.scanner.next(&mut bytes) {
             let is_allowed = match kind {
                 DATA | CONTINUATION => true,
                 HEADERS => {
@@ -137,6 +108,7 @@ impl ControlFrames {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::frame_scanner::HEAD_BYTES;
 
     const RST_STREAM: u8 = 3;
     const PING: u8 = 6;

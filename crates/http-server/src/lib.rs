@@ -13,6 +13,8 @@
 //! | `eviction` | the order in which connections are evicted |
 //! | `connection` | a socket with timeouts |
 //! | `control_frames` | the rate limit for HTTP/2 control frames |
+//! | `stream_pacer` | the rate at which HTTP/2 streams are opened |
+//! | `frame_scanner` | HTTP/2 frame headers, for the two modules above |
 //! | `serve` | the accept loop |
 //! | `body` | reading a request body within limits |
 //! | `arrival` | timeouts and memory of incomplete bodies |
@@ -37,6 +39,7 @@ mod connection;
 mod connection_limiter;
 mod control_frames;
 mod eviction;
+mod frame_scanner;
 mod frames;
 mod heavy;
 mod leases;
@@ -50,6 +53,7 @@ mod requests;
 mod response_slots;
 mod serve;
 mod stalled_bodies;
+mod stream_pacer;
 mod unread;
 mod web_pages;
 

@@ -96,10 +96,15 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
         // Poll the requests first, so that the connection sends their output in this poll.
         requests.poll(context, &mut allowed);
         if ended.is_none() {
+            let was_unauthenticated = (requests.is_unauthenticated)();
             if let Poll::Ready(output) = Pin::new(&mut serving).poll(context) {
                 ended = Some(output);
             }
             requests.poll(context, &mut allowed);
+            if was_unauthenticated && !(requests.is_unauthenticated)() {
+                // The connection may have stopped reading until the peer is authenticated.
+                context.waker().wake_by_ref();
+            }
         }
         let is_over = (requests.is_unauthenticated)() || requests.is_empty();
         match ended.take_if(|_| is_over) {

@@ -107,3 +107,53 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
     drop((later, events));
 }
+
+/// Opens an HTTP/2 connection with a thousand GET requests in one write, and waits for the bodies of `answers` requests to begin.
+async fn burst(address: SocketAddr, path: &str, authorization: &[u8], answers: usize) -> TcpStream {
+    // HPACK: the method and the scheme from the static table, then literal values for its entries 4, 1 and 23.
+    let literal = |name: &[u8], value: &[u8]| [name, &[value.len() as u8], value].concat();
+    let mut block =
+        [literal(&[0x82, 0x86, 4], path.as_bytes()), literal(&[1], b"localhost")].concat();
+    if !authorization.is_empty() {
+        block.extend(literal(&[15, 8], authorization));
+    }
+    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+    for id in (1..2000_u32).step_by(2) {
+        bytes.extend([&[0, 0, block.len() as u8, 1, 5], &id.to_be_bytes()[..], &block].concat());
+    }
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(&bytes).await.unwrap();
+    let mut received = Vec::new();
+    while String::from_utf8_lossy(&received).matches("begun").count() < answers {
+        let length = timeout(PATIENCE, stream.read_buf(&mut received)).await.unwrap().unwrap();
+        assert!(length > 0, "the server should keep the connection open");
+    }
+    stream
+}
+
+/// Regression test: 600 connections with a thousand streams each took 1.3 GB and made a leader lose its leadership.
+#[tokio::test]
+async fn accepts_few_streams_until_the_peer_is_authenticated() {
+    let router =
+        Router::new().route("/watch", get(endless)).route("/events", get(async || "begun"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let limiter = ConnectionLimiter::new(CONNECTIONS, true);
+    // A thousand open streams would exceed this limit, and the server would close their connection.
+    let limits = Limits { unread: 2 << 20, ..Limits::new(CONNECTIONS) };
+    let (router, budget) = (authenticator().before(router), Budget::new(1 << 20));
+    tokio::spawn(serve(
+        listener,
+        router,
+        limits,
+        limiter.clone(),
+        budget,
+        None,
+        PageRules::default(),
+    ));
+
+    let _stranger = burst(address, "/watch", b"", 8).await;
+    let ops = Credential::new("ops", "x").authorization();
+    let _operator = burst(address, "/events", ops.as_bytes(), 1000).await;
+    assert_eq!(limiter.open(), 2);
+}

@@ -1,0 +1,48 @@
+//! Finds the frame headers in the bytes that an HTTP/2 client sends.
+
+/// Length of the preface that begins every HTTP/2 connection.
+const PREFACE_BYTES: usize = 24;
+
+/// Size of a frame header: length, type, flags and stream id.
+pub(crate) const HEAD_BYTES: usize = 9;
+
+/// Frame types (RFC 9113, section 6).
+pub(crate) const DATA: u8 = 0;
+pub(crate) const HEADERS: u8 = 1;
+pub(crate) const WINDOW_UPDATE: u8 = 8;
+pub(crate) const CONTINUATION: u8 = 9;
+
+/// The position in the frames of one connection.
+#[derive(Debug)]
+pub(crate) struct FrameScanner {
+    head: [u8; HEAD_BYTES],
+    /// Bytes of the next frame header that have arrived.
+    arrived: usize,
+    /// Bytes to skip before the next frame header.
+    skip: usize,
+}
+
+impl Default for FrameScanner {
+    fn default() -> Self {
+        FrameScanner { head: [0; HEAD_BYTES], arrived: 0, skip: PREFACE_BYTES }
+    }
+}
+
+impl FrameScanner {
+    /// Consumes `bytes` up to the end of the next frame header, and returns the frame's type. Returns `None` if `bytes` end first.
+    pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<u8> {
+        let skipped = self.skip.min(bytes.len());
+        self.skip -= skipped;
+        let part = (HEAD_BYTES - self.arrived).min(bytes.len() - skipped);
+        self.head[self.arrived..][..part].copy_from_slice(&bytes[skipped..][..part]);
+        self.arrived += part;
+        *bytes = &bytes[skipped + part..];
+        if self.arrived < HEAD_BYTES {
+            return None;
+        }
+        let [high, middle, low, kind, ..] = self.head;
+        self.arrived = 0;
+        self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;
+        Some(kind)
+    }
+}

@@ -1,0 +1,93 @@
+//! Passes new HTTP/2 streams to hyper a few at a time.
+//!
+//! hyper decodes all frames that it can read before it hands over the first request. One packet can open a thousand streams, which
+//! would take a thread for milliseconds and megabytes of memory before any limit applies.
+
+use std::mem::take;
+use std::task::{Context, Poll};
+
+use tokio::io::ReadBuf;
+
+use crate::frame_scanner::{FrameScanner, HEADERS};
+
+/// Number of streams that a connection may open before it lets other tasks run.
+const STREAMS_PER_TURN: usize = 16;
+
+/// Holds back the bytes of one connection that exceed its turn.
+#[derive(Debug, Default)]
+pub(crate) struct StreamPacer {
+    scanner: FrameScanner,
+    /// Streams that were opened since the last pause.
+    opened: usize,
+    /// Received bytes that hyper has not seen yet; at most one read.
+    held: Vec<u8>,
+}
+
+impl StreamPacer {
+    /// Pauses once if the connection has used up its turn. Otherwise moves held bytes to `buffer`, and returns whether there were any.
+    pub(crate) fn poll_held(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<bool> {
+        if self.opened >= STREAMS_PER_TURN {
+            self.opened = 0;
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let held = take(&mut self.held);
+        let (now, later) = held.split_at(held.len().min(buffer.remaining()));
+        buffer.put_slice(now);
+        self.held = later.to_vec();
+        Poll::Ready(!held.is_empty())
+    }
+
+    /// Starts a new turn, because the connection waits for its peer.
+    pub(crate) fn pause(&mut self) {
+        self.opened = 0;
+    }
+
+    /// Scans `buffer` from `start` on, and takes back the bytes that exceed this turn.
+    pub(crate) fn limit(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
+        let mut rest = &buffer.filled()[start..];
+        while self.opened < STREAMS_PER_TURN
+            && let Some(kind) = self.scanner.next(&mut rest)
+        {
+            self.opened += usize::from(kind == HEADERS);
+        }
+        self.held.splice(0..0, rest.iter().copied());
+        buffer.set_filled(buffer.filled().len() - rest.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[test]
+    fn delivers_a_burst_of_streams_unchanged_in_several_turns() {
+        let frames = (0..100).flat_map(|stream| [0, 0, 1, HEADERS, 0, 0, 0, 0, stream, 0x82]);
+        let sent =
+            Vec::from_iter(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".iter().copied().chain(frames));
+        for size in [7, 100, sent.len()] {
+            let mut pacer = StreamPacer { held: sent.clone(), ..StreamPacer::default() };
+            let (mut delivered, mut pauses, mut space) = (Vec::new(), 0, vec![0; size]);
+            loop {
+                let mut buffer = ReadBuf::new(&mut space);
+                match pacer.poll_held(&mut Context::from_waker(Waker::noop()), &mut buffer) {
+                    Poll::Pending => pauses += 1,
+                    Poll::Ready(true) => pacer.limit(&mut buffer, 0),
+                    Poll::Ready(false) => break,
+                }
+                delivered.extend_from_slice(buffer.filled());
+            }
+            assert_eq!(
+                (&delivered, pauses),
+                (&sent, 100 / STREAMS_PER_TURN),
+                "reads of {size} bytes"
+            );
+        }
+    }
+}
