@@ -201,7 +201,7 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
     let grown = masters
         .complaint(0, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
-    assert!(grown.contains("error") && grown.contains("founde"), "{grown}");
+    assert!(grown.contains("error") && grown.contains("initial members"), "{grown}");
     // The error for an invalid join address shows the expected format.
     let nobody = masters
         .complaint(1, &["join", "http://x"], &[])

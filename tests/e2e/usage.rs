@@ -211,10 +211,7 @@ async fn disabled_counters_are_absent_and_explained() {
     let table =
         cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
-    assert!(
-        table.contains("network: traffic is not counted, because it is switched off"),
-        "{table}"
-    );
+    assert!(table.contains("network traffic is not counted, because eBPF is disabled"), "{table}");
     let top = cluster.mezzo(&["top", "-n", "1", "-i", "100ms"]).expect("mezzo should run");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.contains("; 1 agent cannot measure all values"), "{top}");

@@ -165,7 +165,10 @@ mod tests {
         check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "overwritten value reappeared");
         check(&[(Read(7), 1, Some(2))], "never written");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");
-        check(&[(Write(1), 1, Some(9)), (Read(1), 2, Some(3)), (Read(0), 4, Some(5))], "again");
+        check(
+            &[(Write(1), 1, Some(9)), (Read(1), 2, Some(3)), (Read(0), 4, Some(5))],
+            "reappeared",
+        );
         check(
             &[(Write(1), 1, None), (Read(1), 5, Some(6)), (Read(0), 8, Some(9))],
             "overwritten value reappeared",

@@ -53,7 +53,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
         match executor_lines(&mut world).last().unwrap().as_str() {
             "answer 9 Accepted" => taken.push(uuid),
             answer => assert!(
-                answer.starts_with("answer 9 503: the framework has not acknowledged 307"),
+                answer.starts_with("answer 9 503") && answer.contains("has not acknowledged 307"),
                 "{answer}"
             ),
         }
