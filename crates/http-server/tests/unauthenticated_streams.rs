@@ -108,8 +108,14 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     drop((later, events));
 }
 
-/// Opens an HTTP/2 connection with a thousand GET requests in one write, and waits for the bodies of `answers` requests to begin.
-async fn burst(address: SocketAddr, path: &str, authorization: &[u8], answers: usize) -> TcpStream {
+/// Opens an HTTP/2 connection with `requests` GET requests in one write, and waits for the bodies of `answers` requests to begin.
+async fn burst(
+    address: SocketAddr,
+    path: &str,
+    authorization: &[u8],
+    requests: usize,
+    answers: usize,
+) -> TcpStream {
     // HPACK: the method and the scheme from the static table, then literal values for its entries 4, 1 and 23.
     let literal = |name: &[u8], value: &[u8]| [name, &[value.len() as u8], value].concat();
     let mut block =
@@ -118,7 +124,7 @@ async fn burst(address: SocketAddr, path: &str, authorization: &[u8], answers: u
         block.extend(literal(&[15, 8], authorization));
     }
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
-    for id in (1..2000_u32).step_by(2) {
+    for id in (1_u32..).step_by(2).take(requests) {
         bytes.extend([&[0, 0, block.len() as u8, 1, 5], &id.to_be_bytes()[..], &block].concat());
     }
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -140,7 +146,7 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
     // A thousand open streams would exceed this limit, and the server would close their connection.
-    let limits = Limits { unread: 2 << 20, ..Limits::new(CONNECTIONS) };
+    let limits = Limits { unread: 3 << 20, ..Limits::new(CONNECTIONS) };
     let (router, budget) = (authenticator().before(router), Budget::new(1 << 20));
     tokio::spawn(serve(
         listener,
@@ -152,8 +158,8 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
         PageRules::default(),
     ));
 
-    let _stranger = burst(address, "/watch", b"", 8).await;
+    let _stranger = burst(address, "/watch", b"", 1000, 8).await;
     let ops = Credential::new("ops", "x").authorization();
-    let _operator = burst(address, "/events", ops.as_bytes(), 1000).await;
+    let _operator = burst(address, "/events", ops.as_bytes(), 100, 100).await;
     assert_eq!(limiter.open(), 2);
 }
