@@ -41,7 +41,7 @@ pub(crate) fn start(
     child_context: &ChildContext,
     status: BorrowedFd<'_>,
 ) -> io::Result<i32> {
-    let mut keep = plan.files.descriptors();
+    let mut keep = plan.descriptors();
     keep.extend([child_context.init.as_fd(), status]);
     let child = || run(plan, child_context, status);
     fork(Parent::This, clone_flags(plan.spec.namespaces()), Keep::only(&keep), child)

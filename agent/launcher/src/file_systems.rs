@@ -51,7 +51,7 @@ pub(crate) fn set_up(plan: &Plan) -> Result<(), Failure> {
     };
     let new_root =
         NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace).map_err(at(Step::Image))?;
-    new_root.enter(owners).map_err(at(Step::Rootfs))?;
+    new_root.enter(plan.devices.as_ref(), owners).map_err(at(Step::Rootfs))?;
     mount_shared_memory(spec)?;
     attach_volumes()?;
     new_root

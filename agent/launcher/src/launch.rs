@@ -2,7 +2,7 @@
 
 use std::ffi::CString;
 use std::mem::take;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::ProcessSpec;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -35,6 +35,8 @@ pub(crate) struct Plan {
     /// Restrictions on the container's view of the host. Also `None` for a container with an image, which sees nothing
     /// of the host.
     pub confinement: Option<ConfinementPlan>,
+    /// The detached mount for `/dev`, which the launcher adds if the container needs it.
+    pub devices: Option<OwnedFd>,
 }
 
 impl Plan {
@@ -50,7 +52,14 @@ impl Plan {
         let environment = texts("the environment", take(&mut spec.environment))?;
         let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
         let confinement = confinement.map(ConfinementPlan::new).transpose()?;
-        Ok(Plan { spec, files, arguments, environment, confinement })
+        Ok(Plan { spec, files, arguments, environment, confinement, devices: None })
+    }
+
+    /// Returns the descriptors of the request, followed by that of [`Plan::devices`].
+    pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
+        let mut descriptors = self.files.descriptors();
+        descriptors.extend(self.devices.as_ref().map(AsFd::as_fd));
+        descriptors
     }
 
     pub fn credentials(&self) -> Credentials<'_> {

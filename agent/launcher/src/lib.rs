@@ -39,6 +39,7 @@ mod container;
 mod context;
 mod credentials;
 mod daemon;
+mod devices;
 mod enter;
 mod exit_file;
 mod failure;

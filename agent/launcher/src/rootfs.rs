@@ -9,34 +9,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
 use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
-use mezzo_agent_sys::{Forbidden, attach_mount, forbid_at};
+use mezzo_agent_sys::{Forbidden, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
-use nix::fcntl::AT_FDCWD;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
-use nix::unistd::{chdir, fchdir, mkdir, pivot_root, symlinkat};
+use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
 use crate::mounts::{Owners, copy_of, open_or_create, path};
 use crate::overlay::Overlays;
-
-/// Character devices of every container, with their numbers; see the kernel's `devices.txt`.
-const DEVICES: [(&str, u64, u64); 6] = [
-    ("/dev/null", 1, 3),
-    ("/dev/zero", 1, 5),
-    ("/dev/full", 1, 7),
-    ("/dev/random", 1, 8),
-    ("/dev/urandom", 1, 9),
-    ("/dev/tty", 5, 0),
-];
-
-/// Symbolic links that the OCI runtime specification requires, with their targets.
-const LINKS: [(&str, &str); 5] = [
-    ("/dev/fd", "/proc/self/fd"),
-    ("/dev/stdin", "/proc/self/fd/0"),
-    ("/dev/stdout", "/proc/self/fd/1"),
-    ("/dev/stderr", "/proc/self/fd/2"),
-    ("/dev/ptmx", "pts/ptmx"),
-];
 
 /// The group `tty` of all common distributions.
 const TTY_GROUP: u32 = 5;
@@ -81,16 +60,13 @@ impl<'a> NewRoot<'a> {
 
     /// Replaces the host's root with the image, and mounts `/dev`, `/sys` and the sandbox, which becomes the working
     /// directory. `/proc` is left for last, so that links in the image cannot lead to this process' open files.
-    pub fn enter(&self, owners: Owners) -> io::Result<()> {
-        fchdir(&self.root)?;
-        // Using "." twice stacks the old root on top of the new root, so no directory is needed for the old root; see
-        // pivot_root(2).
-        pivot_root(".", ".")?;
-        umount2(".", MntFlags::MNT_DETACH)?;
-
-        match &self.host_devices {
-            Some(devices) => attach_mount(devices.as_fd(), c"/dev")?,
-            None => create_devices(owners.root)?,
+    pub fn enter(&self, devices: Option<&OwnedFd>, owners: Owners) -> io::Result<()> {
+        replace_root(&self.root)?;
+        if let Some(devices) = self.host_devices.as_ref().or(devices) {
+            attach_mount(devices.as_fd(), c"/dev")?;
+        }
+        if !self.spec.privileged {
+            mount_terminals(owners.root)?;
         }
         if let Some(shared_memory) = &self.host_shared_memory {
             attach_mount(shared_memory.as_fd(), c"/dev/shm")?;
@@ -118,21 +94,22 @@ impl<'a> NewRoot<'a> {
     }
 }
 
-/// Creates a `/dev` with the standard devices and private pseudo-terminals. `root` is the host id of root in the container.
-fn create_devices(root: u32) -> Result<(), Errno> {
-    let options = format!("mode=755,size=64m,uid={root},gid={root}");
-    mount(Some("tmpfs"), "/dev", Some("tmpfs"), MsFlags::MS_NOSUID, Some(options.as_str()))?;
-    let previous_mask = umask(Mode::empty());
-    for (name, major, minor) in DEVICES {
-        mknod(name, SFlag::S_IFCHR, Mode::from_bits_truncate(0o666), makedev(major, minor))?;
+/// Makes `root` the root directory and the working directory, and detaches the host's mounts.
+fn replace_root(root: &OwnedFd) -> io::Result<()> {
+    // Both branches stack the old root on the new root. pivot_root(2) visits every thread of the machine, so it is only the fallback.
+    let copy = copy_mount(root.as_fd())?;
+    if attach_beneath_root(copy.as_fd()).is_ok() {
+        fchdir(copy)?;
+        chroot(".")?;
+    } else {
+        fchdir(root)?;
+        pivot_root(".", ".")?;
     }
-    for directory in ["/dev/pts", "/dev/shm"] {
-        mkdir(directory, Mode::from_bits_truncate(0o755))?;
-    }
-    umask(previous_mask);
-    for (name, target) in LINKS {
-        symlinkat(target, AT_FDCWD, name)?;
-    }
+    Ok(umount2(".", MntFlags::MNT_DETACH)?)
+}
+
+/// Mounts private pseudo-terminals. `root` is the host id of root in the container.
+fn mount_terminals(root: u32) -> Result<(), Errno> {
     let options = format!("newinstance,ptmxmode=666,mode=620,gid={}", root + TTY_GROUP);
     mount(Some("devpts"), "/dev/pts", Some("devpts"), NO_PROGRAMS, Some(options.as_str()))
 }

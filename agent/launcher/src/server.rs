@@ -29,6 +29,7 @@ use crate::child::{self, ChildContext, errno_of};
 use crate::connection::{Connection, Lost};
 use crate::container::{Container, ContainerState};
 use crate::context::CommandContext;
+use crate::devices::Devices;
 use crate::enter::EnterPlan;
 use crate::failure::{Report, parse_report};
 use crate::features::{Features, UNKNOWN_REQUEST};
@@ -104,6 +105,7 @@ pub(crate) struct Server {
     child_context: ChildContext,
     /// The process that forks containers with default restrictions. It is started by the first launch that can use it.
     zygote: Option<Zygote>,
+    devices: Devices,
     sources: BTreeMap<u64, Source>,
     /// Status pipes by container, so that a pipe can be drained when its container is reaped.
     launching: BTreeMap<String, u64>,
@@ -149,6 +151,7 @@ impl Server {
             watch,
             child_context,
             zygote: None,
+            devices: Devices::default(),
             sources: BTreeMap::new(),
             launching: BTreeMap::new(),
             next_source: FIRST_SOURCE,
@@ -402,7 +405,7 @@ impl Server {
 
     fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> Answer {
         let bounds = Bounds::of(&call);
-        let plan = match Plan::new(call, descriptors) {
+        let mut plan = match Plan::new(call, descriptors) {
             Ok(plan) => plan,
             Err(message) => return Answer::from((RefusalCode::Invalid, message)),
         };
@@ -421,6 +424,12 @@ impl Server {
             );
             return Answer::from((RefusalCode::Full, message));
         }
+        plan.devices = match self.devices.take(&plan.spec) {
+            Ok(devices) => devices,
+            Err(error) => {
+                return failed(errno_of(&error), "create the container's /dev".to_owned());
+            }
+        };
         let (reader, writer) = match pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK) {
             Ok(ends) => ends,
             Err(errno) => return failed(errno, "create the container's status pipe".to_owned()),
@@ -446,6 +455,9 @@ impl Server {
             log_line(format_args!("cannot read the start time of process {pid}: {error}"));
             0
         });
+        if plan.devices.take().is_some() {
+            self.devices.refill();
+        }
         let context = CommandContext::of(&plan);
         let (id, exit_file) = (plan.spec.container, plan.files.exit_file);
         self.launching.insert(id.clone(), token);
@@ -473,7 +485,7 @@ impl Server {
                 self.zygote = Zygote::start(bounds, &self.child_context).ok();
             }
             let zygote = self.zygote.as_ref();
-            match zygote.map(|zygote| zygote.launch(request, plan.files.descriptors(), status)) {
+            match zygote.map(|zygote| zygote.launch(request, plan.descriptors(), status)) {
                 Some(Ok(pid)) => return Ok(pid),
                 Some(Err(ZygoteError::Failed(errno))) => return Err(cannot(errno)),
                 Some(Err(ZygoteError::Unknown)) => {

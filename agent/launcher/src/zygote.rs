@@ -22,6 +22,7 @@ use nix::sys::time::TimeVal;
 
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_whole};
 use crate::child::{self, ChildContext, errno_of};
+use crate::devices::needs_devices;
 use crate::launch::Plan;
 use crate::wire::{Call, Request};
 
@@ -162,6 +163,7 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
         confinement.capabilities = ALL;
     }
-    let plan = Plan::new(call, descriptors).ok()?;
+    let devices = descriptors.pop_if(|_| needs_devices(&call));
+    let plan = Plan { devices, ..Plan::new(call, descriptors).ok()? };
     Some(child::run(&plan, child_context, status.as_fd()))
 }

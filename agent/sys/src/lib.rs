@@ -59,8 +59,8 @@ pub use inherited::inherited_descriptors;
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{
-    Forbidden, allow_writing, attach_mount, attach_mount_at, copy_mount, forbid, forbid_at,
-    in_mount_namespace, map_ids,
+    Forbidden, allow_writing, attach_beneath_root, attach_mount, attach_mount_at, copy_mount,
+    create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids,
 };
 pub use net::{bring_loopback_up, tcp_socket_beside};
 pub use nsenter::fork_beside;

@@ -3,10 +3,16 @@
 use std::ffi::CStr;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::ptr::null;
 
 const AT_RECURSIVE: libc::c_int = 0x8000;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x4;
 const MOVE_MOUNT_T_EMPTY_PATH: libc::c_uint = 0x40;
+const MOVE_MOUNT_BENEATH: libc::c_uint = 0x200;
+const FSOPEN_CLOEXEC: libc::c_uint = 1;
+const FSMOUNT_CLOEXEC: libc::c_uint = 1;
+const FSCONFIG_SET_STRING: libc::c_uint = 1;
+const FSCONFIG_CMD_CREATE: libc::c_uint = 6;
 
 /// A restriction on a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +29,45 @@ pub fn copy_mount(directory: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     // SAFETY: passes an open descriptor, a C string and flags.
     let mount =
         unsafe { libc::syscall(libc::SYS_open_tree, directory.as_raw_fd(), c"".as_ptr(), flags) };
-    match libc::c_int::try_from(mount) {
-        // SAFETY: the descriptor is new and has no other owner.
-        Ok(mount) if mount >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(mount) }),
+    // SAFETY: open_tree returns a new descriptor.
+    unsafe { owned(mount) }
+}
+
+/// Creates a detached tmpfs on which setuid programs gain no privileges. `options` are pairs of name and value; see tmpfs(5).
+pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
+    // SAFETY: passes a C string and flags, and gets a new descriptor.
+    let context =
+        unsafe { owned(libc::syscall(libc::SYS_fsopen, c"tmpfs".as_ptr(), FSOPEN_CLOEXEC)) }?;
+    let settings =
+        options.iter().map(|(name, value)| (FSCONFIG_SET_STRING, name.as_ptr(), value.as_ptr()));
+    for (command, name, value) in settings.chain([(FSCONFIG_CMD_CREATE, null(), null())]) {
+        // SAFETY: passes an open descriptor, and two C strings or, for the command that takes none, null pointers.
+        if unsafe {
+            libc::syscall(libc::SYS_fsconfig, context.as_raw_fd(), command, name, value, 0)
+        } != 0
+        {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    // SAFETY: passes an open descriptor and flags, and gets a new descriptor.
+    unsafe {
+        owned(libc::syscall(
+            libc::SYS_fsmount,
+            context.as_raw_fd(),
+            FSMOUNT_CLOEXEC,
+            libc::MOUNT_ATTR_NOSUID,
+        ))
+    }
+}
+
+/// Converts the result of a system call that returns a descriptor.
+///
+/// # Safety
+/// `result` must be negative, or a new descriptor without another owner.
+unsafe fn owned(result: libc::c_long) -> io::Result<OwnedFd> {
+    match libc::c_int::try_from(result) {
+        // SAFETY: guaranteed by the caller.
+        Ok(descriptor) if descriptor >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),
         _ => Err(io::Error::last_os_error()),
     }
 }
@@ -38,6 +80,11 @@ pub fn attach_mount(mount: BorrowedFd<'_>, path: &CStr) -> io::Result<()> {
 /// Attaches a [copied](copy_mount) mount at an open file or directory.
 pub fn attach_mount_at(mount: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
     move_mount(mount, target.as_raw_fd(), c"", MOVE_MOUNT_T_EMPTY_PATH)
+}
+
+/// Attaches a [copied](copy_mount) mount beneath the root mount, which can then be unmounted. Older kernels fail with `EINVAL`.
+pub fn attach_beneath_root(mount: BorrowedFd<'_>) -> io::Result<()> {
+    move_mount(mount, libc::AT_FDCWD, c"/", MOVE_MOUNT_BENEATH)
 }
 
 fn move_mount(

@@ -25,6 +25,7 @@ use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
 use crate::daemon::is_oom_protected;
+use crate::devices::Devices;
 use crate::log::log_line;
 use crate::rate_limited_log::RateLimitedLog;
 use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, parse_formats};
@@ -275,6 +276,7 @@ impl Server {
             watch,
             child_context: ChildContext { init, open_files, oom_protected: is_oom_protected() },
             zygote: None,
+            devices: Devices::default(),
             sources,
             launching,
             next_source: tokens.start,
