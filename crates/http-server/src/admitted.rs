@@ -16,6 +16,10 @@ const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 pub(crate) struct Admitted {
     limiter: ConnectionLimiter,
     leave: Arc<Notify>,
+    /// Notified to close the connection even if it has requests.
+    close: Arc<Notify>,
+    /// The key in the limiter's [`Shares`](crate::shares::Shares); `None` if authentication is not required.
+    share_key: Option<u64>,
     authenticated: Authenticated,
     activity: Mutex<Activity>,
 }
@@ -46,12 +50,21 @@ impl Admitted {
             requests: 0,
             reader: None,
         });
-        Arc::new(Admitted { limiter, leave, authenticated, activity })
+        let close = Arc::new(Notify::new());
+        let share_key = limiter
+            .needs_authentication()
+            .then(|| limiter.shares(|shares| shares.add(&authenticated, &close)));
+        Arc::new(Admitted { limiter, leave, close, share_key, authenticated, activity })
     }
 
     /// Resolves when this connection is evicted.
     pub(crate) async fn evicted(&self) {
         self.leave.notified().await;
+    }
+
+    /// Resolves when this connection must close, because its principal has too many connections.
+    pub(crate) async fn over_share(&self) {
+        self.close.notified().await;
     }
 
     /// Registers a request, which is active until the guard is dropped.
@@ -128,6 +141,9 @@ impl Admitted {
 impl Drop for Admitted {
     fn drop(&mut self) {
         self.stay(&mut self.activity());
+        if let Some(key) = self.share_key {
+            self.limiter.shares(|shares| shares.remove(key, &self.authenticated));
+        }
         self.limiter.left();
     }
 }

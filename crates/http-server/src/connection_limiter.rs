@@ -8,7 +8,11 @@ use std::time::Instant;
 use crate::admitted::Admitted;
 use crate::eviction::EvictionQueue;
 use crate::limits::REPORT_PAUSE;
+use crate::shares::Shares;
 use crate::web_pages::PageRefusal;
+
+/// The active connections of a principal are never evicted while they are at most the connection limit divided by this number.
+const PROTECTED_SHARE: usize = 16;
 
 /// Counts and limits the connections of one port. Clones share the state.
 #[derive(Debug, Clone)]
@@ -31,6 +35,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Table {
     eviction_queue: EvictionQueue,
+    shares: Shares,
     reported: Option<Instant>,
     reported_failure: Option<Instant>,
     reported_refusal: Option<Instant>,
@@ -75,7 +80,8 @@ impl ConnectionLimiter {
     }
 
     /// Admits a connection. At the limit, evicts the oldest unauthenticated connection (if authentication is
-    /// required) or else the longest idle connection, so the limit is briefly exceeded. Returns `None` if no
+    /// required) or else the longest idle connection, or else a connection of the principal with the most connections.
+    /// The limit is therefore briefly exceeded. Returns `None` if no
     /// connection can be evicted.
     pub(crate) fn admit(&self) -> Option<Arc<Admitted>> {
         let limit = self.shared.limit;
@@ -94,6 +100,8 @@ impl ConnectionLimiter {
     /// Evicts a connection. Returns `false` if no connection can be evicted.
     pub(crate) fn displace(&self) -> bool {
         let first = self.eviction_queue(EvictionQueue::take_first);
+        let protected = (self.shared.limit / PROTECTED_SHARE).max(1);
+        let first = first.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
         let Some(leave) = first else { return false };
         leave.notify_one();
         self.shared.displaced.fetch_add(1, Ordering::Relaxed);
@@ -159,6 +167,11 @@ impl ConnectionLimiter {
     /// Runs `act` with the eviction queue locked.
     pub(crate) fn eviction_queue<T>(&self, act: impl FnOnce(&mut EvictionQueue) -> T) -> T {
         act(&mut self.table().eviction_queue)
+    }
+
+    /// Runs `act` with the connections of all principals locked.
+    pub(crate) fn shares<T>(&self, act: impl FnOnce(&mut Shares) -> T) -> T {
+        act(&mut self.table().shares)
     }
 
     /// Counts a connection as closed.

@@ -11,6 +11,7 @@
 //! | `connection_limiter` | the limit on the number of connections |
 //! | `admitted` | request tracking for one connection |
 //! | `eviction` | the order in which connections are evicted |
+//! | `shares` | the connections of each principal |
 //! | `connection` | a socket with timeouts |
 //! | `control_frames` | the rate limit for HTTP/2 control frames |
 //! | `stream_pacer` | the rate at which HTTP/2 streams are opened |
@@ -52,6 +53,7 @@ mod query;
 mod requests;
 mod response_slots;
 mod serve;
+mod shares;
 mod stalled_bodies;
 mod stream_pacer;
 mod unread;

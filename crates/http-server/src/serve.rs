@@ -144,6 +144,7 @@ pub async fn serve(
                         return;
                     }
                     () = unread.too_much() => return,
+                    () = admitted.over_share() => return,
                     () = admitted.evicted() => {
                         if admitted.may_leave() {
                             tracing::debug!(

@@ -37,7 +37,9 @@ async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -
 /// Returns an authenticator that allows anonymous access to `/watch` and `/upload`.
 fn authenticator() -> Authenticator {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), r#"{"credentials":[{"principal":"ops","secret":"x"}]}"#).unwrap();
+    let credentials =
+        r#"{"credentials":[{"principal":"ops","secret":"x"},{"principal":"guest","secret":"x"}]}"#;
+    std::fs::write(file.path(), credentials).unwrap();
     Authenticator::new(Known::read(Some(file.path()), None).unwrap(), None, |path| match path {
         "/watch" | "/upload" => Realm::Open,
         _ => Realm::Closed("here"),
@@ -106,6 +108,29 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
     drop((later, events));
+}
+
+/// Regression test: a principal without permissions held a stream on every connection, and locked out everyone else.
+#[tokio::test]
+async fn streams_of_one_principal_do_not_lock_out_other_principals() {
+    let router = Router::new().route("/events", get(endless));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let limiter = ConnectionLimiter::new(CONNECTIONS, true);
+    let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
+    let (router, pages) = (authenticator().before(router), PageRules::default());
+    tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
+
+    let (ops, guest) = (Credential::new("ops", "x"), Credential::new("guest", "x"));
+    let earlier = ask(address, "/events", Some(&ops)).await;
+    let mut guests = Vec::new();
+    for _ in 0..3 * CONNECTIONS {
+        guests.push(ask(address, "/events", Some(&guest)).await);
+    }
+    let _later = ask(address, "/events", Some(&ops)).await;
+    assert!(limiter.refused() == 0 && limiter.open() <= CONNECTIONS + 1, "{limiter:?}");
+    let open = earlier.try_read(&mut [0; 64]).expect_err("the operator's stream should stay");
+    assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
 /// Opens an HTTP/2 connection with `requests` GET requests in one write, and waits for the bodies of `answers` requests to begin.

@@ -1,0 +1,51 @@
+//! Finds the principal with the most connections, so that no principal can take all connections of a port.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use mezzo_access::Authenticated;
+use tokio::sync::Notify;
+
+/// All connections of a port, by principal. Each has a key, which grows with time, and a notifier that closes it.
+#[derive(Debug, Default)]
+pub(crate) struct Shares {
+    /// Connections whose principal has not been looked up yet. The lookup waits until the port is full.
+    unsorted: BTreeMap<u64, (Authenticated, Arc<Notify>)>,
+    by_principal: HashMap<Arc<str>, BTreeMap<u64, Arc<Notify>>>,
+    next: u64,
+}
+
+impl Shares {
+    /// Adds a connection, and returns its key.
+    pub(crate) fn add(&mut self, authenticated: &Authenticated, close: &Arc<Notify>) -> u64 {
+        self.next += 1;
+        self.unsorted.insert(self.next, (authenticated.clone(), Arc::clone(close)));
+        self.next
+    }
+
+    pub(crate) fn remove(&mut self, key: u64, authenticated: &Authenticated) {
+        if self.unsorted.remove(&key).is_none()
+            && let Some(principal) = authenticated.principal()
+            && let Some(connections) = self.by_principal.get_mut(principal)
+        {
+            connections.remove(&key);
+            if connections.is_empty() {
+                self.by_principal.remove(principal);
+            }
+        }
+    }
+
+    /// Removes the newest connection of the principal with the most connections, if that principal has more than `protected`.
+    pub(crate) fn take_from_largest(&mut self, protected: usize) -> Option<Arc<Notify>> {
+        self.unsorted.retain(|key, (authenticated, close)| {
+            let Some(principal) = authenticated.principal() else { return true };
+            self.by_principal
+                .entry(Arc::clone(principal))
+                .or_default()
+                .insert(*key, Arc::clone(close));
+            false
+        });
+        let largest = self.by_principal.values_mut().max_by_key(|connections| connections.len())?;
+        (largest.len() > protected).then(|| largest.pop_last()).flatten().map(|(_, close)| close)
+    }
+}
