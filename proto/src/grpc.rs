@@ -83,12 +83,20 @@ impl<T, U: FromWire> Decoder for CheckedCodec<T, U> {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let bytes = buffer.copy_to_bytes(buffer.remaining());
-        U::from_wire(&bytes).map(Some).map_err(|error| refusal(&error))
+        decode(&bytes).map(Some)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
         buffers()
     }
+}
+
+/// Decodes one gRPC message.
+///
+/// # Errors
+/// The bytes are not a valid message of this type.
+pub fn decode<T: FromWire>(bytes: &[u8]) -> Result<T, Status> {
+    T::from_wire(bytes).map_err(|error| refusal(&error))
 }
 
 /// Returns the gRPC status for a request that cannot be decoded.

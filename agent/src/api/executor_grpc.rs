@@ -9,6 +9,8 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, StatusCode};
 use mezzo_access::Authenticated;
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
+use mezzo_http_server::Messages;
+use mezzo_proto::grpc::decode;
 use mezzo_proto::v1::executor::{Call, CallResult, ConnectRequest, call};
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
@@ -16,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::encoding::Encoding;
-use super::{Context, executor};
+use super::{Context, MAX_EXECUTOR_BYTES, executor};
 
 /// Maximum number of unread call results; beyond it the executor's next call is not read.
 const RESULTS_MAX: usize = 256;
@@ -43,11 +45,13 @@ impl Api {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Responses>, Status> {
-        let (metadata, extensions, mut calls) = request.into_parts();
+        let (metadata, extensions, _) = request.into_parts();
+        let mut calls = Messages::of(&extensions, MAX_EXECUTOR_BYTES)?;
         let authorization = metadata.into_headers().remove(AUTHORIZATION);
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
+        let first: ConnectRequest = decode(&first)?;
         let call = first.call.unwrap_or_default();
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
@@ -113,20 +117,24 @@ fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
 /// Reads calls until the executor closes its side of the stream, or until `over` signals the end of the subscription.
 /// Events continue after the executor has closed its side, so an executor may just listen.
 async fn read_calls(
-    mut calls: Streaming<ConnectRequest>,
+    mut calls: Messages,
     api: Api,
     authorization: Option<HeaderValue>,
     mut over: oneshot::Receiver<()>,
     results: mpsc::Sender<CallResult>,
 ) {
     loop {
-        // Both branches are cancel-safe: a partly read message stays in the decoder.
+        // Both branches are cancel-safe: a partly read message stays in `calls`.
         let request = tokio::select! {
             biased;
             request = calls.message() => request,
             _ = &mut over => return,
         };
-        let Ok(Some(ConnectRequest { seq, call })) = request else { return };
+        let Some(Ok(ConnectRequest { seq, call })) =
+            request.ok().flatten().map(|bytes| decode(&bytes))
+        else {
+            return;
+        };
         let (code, message) = api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
         if results.send(CallResult { seq, code, message }).await.is_err() {
             return;

@@ -16,7 +16,6 @@ use tonic::codegen::{Body, Service, StdError};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Status, Streaming};
 
-use super::MAX_EXECUTOR_BYTES;
 use super::executor_grpc::{Api, Responses};
 
 /// The one method of the service.
@@ -58,7 +57,7 @@ where
                 return Ok(Status::unimplemented(message).into_http());
             }
             let mut grpc = Grpc::new(EncodedCodec::default())
-                .apply_max_message_size_config(Some(MAX_EXECUTOR_BYTES), Some(usize::MAX));
+                .apply_max_message_size_config(None, Some(usize::MAX));
             Ok(grpc.streaming(connect, request).await)
         }
         .boxed()

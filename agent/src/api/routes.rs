@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::{Caller, known_endpoint};
 use mezzo_authorization::Action;
+use mezzo_http_server::{SMALL_MESSAGE_BYTES, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 
@@ -52,7 +53,8 @@ pub struct RoutesError(#[from] tonic_reflection::server::Error);
 pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError> {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(mezzo_proto::FILE_DESCRIPTOR_SET)
-        .build_v1()?;
+        .build_v1()?
+        .max_decoding_message_size(SMALL_MESSAGE_BYTES);
     let (health, health_service) = tonic_health::server::health_reporter();
     let operator = OperatorServer::new(operator_grpc::Api::new(context.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -65,8 +67,12 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         .add_service(images)
         .add_service(executor)
         .add_service(reflection)
-        .add_service(health_service);
-    let routes = routes.prepare().into_axum_router().with_state(());
+        .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+    let routes = routes
+        .prepare()
+        .into_axum_router()
+        .layer(axum::middleware::map_request(detach_messages))
+        .with_state(());
     Ok(routes.fallback_service(axum::routing::any(dispatch).with_state(context)))
 }
 

@@ -20,6 +20,7 @@
 //! | `body` | reading a request body within limits |
 //! | `arrival` | timeouts and memory of incomplete bodies |
 //! | `frames` | timeouts and memory of gRPC messages |
+//! | `messages` | reading long-lived gRPC streams |
 //! | `budget` | memory shared by large requests and responses |
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread` | the memory limit for unread responses |
@@ -46,6 +47,7 @@ mod heavy;
 mod leases;
 mod limits;
 mod log_toggle;
+mod messages;
 mod metered_socket;
 mod open_files;
 mod page_flags;
@@ -67,6 +69,7 @@ pub use heavy::HeavyWork;
 pub use leases::Leases;
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_toggle::parse_log_toggle;
+pub use messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
 pub use open_files::{Share, connections_beside, open_files_at_start, raise_open_files};
 pub use page_flags::PageFlags;
 pub use query::{percent_decoded, query_value};

@@ -5,13 +5,15 @@ use std::pin::Pin;
 use futures::stream::Stream;
 use mezzo_access::{Audited, Caller, may_log_refusal};
 use mezzo_authorization::Action;
+use mezzo_http_server::Messages;
+use mezzo_proto::grpc::decode;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, master_to_agent};
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::Context;
 use super::scheduler_grpc::unavailable;
+use super::{Context, MAX_MESSAGE_BYTES};
 use crate::access::agent_keys::{AgentKeys, SharedKey};
 use crate::leader::handle::{Handle, LinkSender};
 use crate::leader::queue;
@@ -28,25 +30,26 @@ impl Api {
     }
 }
 
-type Messages = Pin<Box<dyn Stream<Item = Result<MasterToAgent, Status>> + Send>>;
+type Responses = Pin<Box<dyn Stream<Item = Result<MasterToAgent, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl AgentLink for Api {
-    type ConnectStream = Messages;
+    type ConnectStream = Responses;
 
     async fn connect(
         &self,
         request: Request<Streaming<AgentToMaster>>,
-    ) -> Result<Response<Messages>, Status> {
+    ) -> Result<Response<Responses>, Status> {
         let caller = Caller::of(request.extensions());
         caller.check(Action::RegisterAgents, None).map_err(|denied| {
             Audited::new(&caller, "REGISTER agent".to_owned()).ended(&Err::<(), _>(&denied));
             Status::permission_denied(denied.to_string())
         })?;
+        let incoming = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;
         let link = self.handle.link(caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
         let (reject, rejection) = oneshot::channel();
-        tokio::spawn(read(request.into_inner(), link.sender, principal.clone(), reject));
+        tokio::spawn(read(incoming, link.sender, principal.clone(), reject));
         let keys = self.agent_keys.clone();
         let outgoing = Outgoing { messages: link.messages, rejection, principal, keys, key: None };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
@@ -92,13 +95,14 @@ impl Outgoing {
 
 /// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader loop.
 async fn read(
-    mut messages: Streaming<AgentToMaster>,
+    mut messages: Messages,
     sender: LinkSender,
     principal: Option<String>,
     reject: oneshot::Sender<Status>,
 ) {
     loop {
-        match messages.message().await {
+        let message = messages.message().await;
+        match message.and_then(|bytes| bytes.map(|bytes| decode(&bytes)).transpose()) {
             Ok(Some(message)) => {
                 if sender.send(message).await.is_err() {
                     return;

@@ -6,6 +6,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::known_endpoint;
+use mezzo_http_server::{SMALL_MESSAGE_BYTES, detach_messages};
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
@@ -46,7 +47,8 @@ const READ_ONLY: [&str; 12] = [
 pub(crate) fn static_routes() -> anyhow::Result<Routes> {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(mezzo_proto::FILE_DESCRIPTOR_SET)
-        .build_v1()?;
+        .build_v1()?
+        .max_decoding_message_size(SMALL_MESSAGE_BYTES);
     Ok(Routes::new(reflection))
 }
 
@@ -54,8 +56,7 @@ pub(crate) fn static_routes() -> anyhow::Result<Routes> {
 pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Router {
     let (health, health_service) = tonic_health::server::health_reporter();
     let scheduler = SchedulerService::new(scheduler_grpc::Api::new(context.clone()));
-    let link = AgentLinkServer::new(agent_link::Api::new(context.clone()))
-        .max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let link = AgentLinkServer::new(agent_link::Api::new(context.clone()));
     let operator = OperatorService::new(context.clone());
     let masters = MastersServer::new(masters_service::Api::new(context.clone()));
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
@@ -67,9 +68,13 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(operator)
         .add_service(masters)
         .add_service(allocation)
-        .add_service(health_service);
+        .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     let fallback = move |request: Request| dispatch(context.clone(), request);
-    routes.prepare().into_axum_router().fallback(fallback)
+    routes
+        .prepare()
+        .into_axum_router()
+        .layer(axum::middleware::map_request(detach_messages))
+        .fallback(fallback)
 }
 
 async fn dispatch(context: Context, request: Request) -> Response {

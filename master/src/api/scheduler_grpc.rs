@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, Charge};
+use mezzo_http_server::{Budget, Charge, Messages};
 use mezzo_master_core::{Answer, Refusal, StreamId};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, CallResult, ConnectResponse, call};
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::Context;
+use super::{Context, MAX_MESSAGE_BYTES};
 use crate::leader::handle::{Gone, PendingRequest, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
@@ -47,7 +47,7 @@ impl Api {
         request: Request<Streaming<Bytes>>,
     ) -> Result<Response<Responses>, Status> {
         let principal = Caller::of(request.extensions()).principal();
-        let mut calls = request.into_inner();
+        let mut calls = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
@@ -123,7 +123,7 @@ fn responses(
 /// Reads calls until the client closes its half of the stream or the subscription has `ended`. The response
 /// stream stays open, so a client may just listen.
 async fn read_calls(
-    mut calls: Streaming<Bytes>,
+    mut calls: Messages,
     api: Api,
     stream: StreamId,
     mut ended: oneshot::Receiver<()>,
@@ -131,7 +131,7 @@ async fn read_calls(
 ) {
     let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
     loop {
-        // Both arms are cancel-safe: a partly read message stays in the decoder.
+        // Both arms are cancel-safe: a partly read message stays in `calls`.
         let request = tokio::select! {
             biased;
             request = calls.message() => request,

@@ -14,7 +14,6 @@ use tonic::codegen::{Body, Service, StdError};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Status, Streaming};
 
-use super::MAX_MESSAGE_BYTES;
 use super::scheduler_grpc::{Api, Responses};
 
 /// Path of the service's only method.
@@ -56,8 +55,7 @@ where
                 return Ok(Status::unimplemented(message).into_http());
             }
             let codec = CheckedCodec::<ConnectResponse, Bytes>::default();
-            let mut grpc = Grpc::new(codec)
-                .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
+            let mut grpc = Grpc::new(codec).apply_max_message_size_config(None, Some(usize::MAX));
             Ok(grpc.streaming(connect, request).await)
         }
         .boxed()

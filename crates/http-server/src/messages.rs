@@ -1,0 +1,149 @@
+//! Reads the messages of a long-lived gRPC stream.
+//!
+//! tonic keeps a buffer of the size of a stream's largest message until the stream ends, and no memory limit counts that buffer.
+//! A few hundred silent streams could therefore hold gigabytes. [`Messages`] allocates each message separately.
+
+use std::mem::take;
+use std::sync::{Arc, Mutex};
+
+use axum::body::Body;
+use axum::extract::Request;
+use bytes::{Buf, Bytes};
+use http::Extensions;
+use http_body_util::BodyExt;
+use tonic::Status;
+
+use crate::connection_limiter::lock;
+
+/// Size limit of requests to the reflection and health services, which tonic reads itself. They contain only a name.
+pub const SMALL_MESSAGE_BYTES: usize = 4096;
+
+/// Size of the message prefix: the compression flag and the length.
+const PREFIX_BYTES: usize = 5;
+
+/// A request body on its way past tonic, in the request's extensions.
+#[derive(Clone)]
+struct Detached(Arc<Mutex<Body>>);
+
+/// Middleware that hides the bodies of gRPC methods named `Connect` from tonic. Their handlers read them with [`Messages`].
+pub async fn detach_messages(mut request: Request) -> Request {
+    if request.uri().path().ends_with("/Connect") {
+        let body = take(request.body_mut());
+        request.extensions_mut().insert(Detached(Arc::new(Mutex::new(body))));
+    }
+    request
+}
+
+/// The encoded messages that a client sends on one stream.
+#[derive(Debug)]
+pub struct Messages {
+    body: Body,
+    limit_bytes: usize,
+    /// The unread part of the last HTTP/2 frame.
+    received: Bytes,
+    /// The prefix or the message that is arriving.
+    part: Vec<u8>,
+    /// Length of the message that is arriving; `None` while its prefix is arriving.
+    length: Option<usize>,
+}
+
+impl Messages {
+    /// Takes the body that [`detach_messages`] has put into `extensions`. A message may have up to `limit_bytes`.
+    ///
+    /// # Errors
+    /// The request did not pass through [`detach_messages`].
+    pub fn of(extensions: &Extensions, limit_bytes: usize) -> Result<Messages, Status> {
+        let Detached(body) =
+            extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
+        Ok(Messages::new(take(&mut *lock(body)), limit_bytes))
+    }
+
+    fn new(body: Body, limit_bytes: usize) -> Messages {
+        Messages { body, limit_bytes, received: Bytes::new(), part: Vec::new(), length: None }
+    }
+
+    /// Returns the next message, or `None` at the end of the stream. Cancel-safe.
+    ///
+    /// # Errors
+    /// The message is too large, compressed or incomplete, or the connection failed. Do not read on after an error.
+    pub async fn message(&mut self) -> Result<Option<Bytes>, Status> {
+        loop {
+            let wanted = self.length.unwrap_or(PREFIX_BYTES);
+            let available = self.received.len().min(wanted - self.part.len());
+            self.part.extend_from_slice(&self.received[..available]);
+            self.received.advance(available);
+            if self.part.len() < wanted {
+                // An empty slice would keep the connection's read buffer alive.
+                self.received = Bytes::new();
+                match self.body.frame().await {
+                    Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),
+                    Some(Err(error)) => return Err(Status::from_error(error.into_inner())),
+                    None if self.length.is_none() && self.part.is_empty() => return Ok(None),
+                    None => return Err(Status::internal("the gRPC stream ended within a message")),
+                }
+            } else if self.length.take().is_some() {
+                return Ok(Some(take(&mut self.part).into()));
+            } else {
+                let length = self.announced_length()?;
+                (self.length, self.part) = (Some(length), Vec::with_capacity(length));
+            }
+        }
+    }
+
+    fn announced_length(&self) -> Result<usize, Status> {
+        let mut prefix = self.part.as_slice();
+        if prefix.get_u8() != 0 {
+            return Err(Status::unimplemented(
+                "compressed gRPC messages are not supported; turn compression off",
+            ));
+        }
+        let (length, limit) = (prefix.get_u32() as usize, self.limit_bytes);
+        if length > limit {
+            return Err(Status::out_of_range(format!(
+                "the gRPC message is too large: it has {length} bytes, and the limit is {limit} bytes"
+            )));
+        }
+        Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use tonic::Code;
+
+    use super::*;
+
+    fn messages(bytes: &[u8], frame_bytes: usize) -> Messages {
+        let frames = bytes.chunks(frame_bytes).map(|frame| Ok::<_, Infallible>(frame.to_vec()));
+        Messages::new(Body::from_stream(futures::stream::iter(Vec::from_iter(frames))), 100)
+    }
+
+    /// Regression test: 60 silent streams held 1.2 GB, because each kept the buffer of its first message.
+    #[tokio::test]
+    async fn keeps_no_memory_between_messages_at_any_frame_size() {
+        let sent = [&[0, 0, 0, 0, 100][..], &[7; 100], &[0; 5], &[0, 0, 0, 0, 1, 9]].concat();
+        for frame_bytes in [1, 4, 105, sent.len()] {
+            let mut messages = messages(&sent, frame_bytes);
+            for expected in [&[7; 100][..], &[], &[9]] {
+                let message = messages.message().await.unwrap().unwrap();
+                assert_eq!(message, expected);
+                assert_eq!(messages.part.capacity(), 0);
+            }
+            assert_eq!(messages.message().await.unwrap(), None);
+        }
+    }
+
+    #[tokio::test]
+    async fn rejects_large_compressed_and_truncated_messages() {
+        for (bytes, code) in [
+            (&[0, 0, 0, 0, 101][..], Code::OutOfRange),
+            (&[1, 0, 0, 0, 0], Code::Unimplemented),
+            (&[0, 0, 0, 0, 2, 7], Code::Internal),
+            (&[0, 0], Code::Internal),
+        ] {
+            assert_eq!(messages(bytes, 3).message().await.unwrap_err().code(), code, "{bytes:?}");
+        }
+    }
+}
