@@ -52,11 +52,11 @@ pub enum Shutdown {
     EndTasksAndLeave,
 }
 
-/// Why the loop ended.
+/// Why the event loop ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Stopped,
-    /// The agent left the cluster. Holds the reason if leaving was not requested.
+    /// The agent left the cluster. Holds the master's reason if the master shut the agent down.
     Left(Option<String>),
 }
 
@@ -82,11 +82,11 @@ pub(crate) struct Agent {
     pub(crate) statistics: watch::Sender<Statistics>,
     pub(crate) launch_times: LaunchTimes,
     pub(crate) volumes: Volumes,
-    /// Checks the tokens that the master issues to callers.
+    /// The key that verifies the tokens that the master issues to callers of this agent's API.
     pub(crate) agent_key: OwnAgentKey,
 }
 
-/// The loop's input channels.
+/// The event loop's input channels.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     pub(crate) links: mpsc::Receiver<LinkEvent>,
@@ -112,21 +112,22 @@ struct Synced {
 struct Running {
     agent: Agent,
     outbox: Outbox<Action>,
-    /// Number of Persist effects seen.
+    /// Position of the latest checkpoint write, which equals the number of `Persist` effects so far.
     position: Position,
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     synced: watch::Sender<Synced>,
     /// True if the core was notified that the disk is full.
     short: bool,
-    /// The outbox may contain a `Signal` or a `Destroy`.
+    /// True if a kill (a `Signal` or `Destroy` effect) may be waiting in the outbox for a checkpoint write.
     has_waiting_kills: bool,
     left: Option<Option<String>>,
-    /// An effect completed synchronously, so the core may have more effects.
+    /// True if an effect completed synchronously and its result was passed to the core. The core must then be polled
+    /// for effects again.
     again: bool,
     /// Bytes of master messages received in this round.
     received_bytes: usize,
-    /// Time at which the loop received the latest message from the master.
+    /// Time at which the event loop received the latest message from the master.
     message_at: Instant,
 }
 
@@ -163,15 +164,15 @@ impl Agent {
             }
             let timeout = running.agent.core.poll_timeout();
             tokio::select! {
-                // Cancel-safe: a message is either returned or stays in the channel. If the channel closes, the loop
-                // continues without a master, because containers still need the loop.
+                // Cancel-safe: a message is either returned or stays in the channel. If the channel closes, the event
+                // loop continues without a master, because containers still need the event loop.
                 Some(event) = inbox.links.recv() => running.link_event(event),
                 // Cancel-safe, as above.
                 event = inbox.containers.recv() => match event {
                     Some(event) => running.container_event(event),
                     None => return Err(LoopError::Containers),
                 },
-                // Cancel-safe, as above. The loop continues if the API has shut down and the channel is closed.
+                // Cancel-safe, as above. The event loop continues if the API has shut down and the channel is closed.
                 Some(message) = inbox.executors.recv() => running.executor_message(message),
                 // Cancel-safe. The channel cannot close, because `running` holds the sender.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
@@ -460,7 +461,7 @@ impl Running {
             Action::Effect(effect) => *effect,
         };
         match effect {
-            // Handled in `settle_once`.
+            // `settle_once` writes the records itself, so there is nothing to do here.
             Effect::Persist(_) => {}
             Effect::Send { link, message, .. } => {
                 let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
@@ -494,7 +495,8 @@ impl Running {
                 self.executors.answer(request, result);
             }
             Effect::ExecutorEvent { stream, event, .. } => {
-                // If this disconnects the executor, the stream reports its end as usual.
+                // `send` disconnects an executor whose queue is full. The result can be ignored, because the core
+                // learns of the disconnect through `ExecutorMessage::Gone`.
                 self.executors.send(stream, *event);
             }
             Effect::CloseExecutor { stream, reason, .. } => {

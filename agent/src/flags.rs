@@ -397,7 +397,8 @@ fn environment_variables(text: &str) -> Result<Variables, String> {
     Ok(Variables(object.into_iter().map(variable).collect::<Result<_, _>>()?))
 }
 
-/// Mesos' limit. A longer timeout would delay the final status of tasks whose executors are gone.
+/// Maximum of `--executor-reregistration-timeout`, the same as in Mesos. A longer timeout would delay the final status
+/// of tasks whose executors are gone.
 const REREGISTRATION_MAX: Duration = Duration::from_secs(15);
 
 fn reregistration_timeout(text: &str) -> Result<Duration, String> {
@@ -458,7 +459,7 @@ impl Flags {
         })
     }
 
-    /// Returns the rules for requests that come from web pages.
+    /// Returns the rules that decide which requests from web pages in a browser the agent's port answers.
     pub(crate) fn page_rules(&self) -> PageRules {
         self.pages.rules(self.ip, self.hostname.as_deref())
     }

@@ -33,7 +33,7 @@ const OUTGOING_MAX: usize = 65_536;
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
-/// Maximum bytes of master messages queued for the loop. Beyond this limit the link stops reading.
+/// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
 /// calls.
@@ -56,14 +56,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// pings. A short `--peer-timeout` lowers it.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// An event from the link to the loop. The link waits if the loop falls behind.
+/// An event from the link to the event loop. The link waits if the event loop falls behind.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     Up {
         link: LinkId,
         handle: LinkHandle,
     },
-    /// A message from the master. `memory` holds one permit of the `INCOMING_BYTES_MAX` budget per byte of the message.
+    /// A message from the master. `memory` counts the message's size against `INCOMING_BYTES_MAX` until it is dropped.
     Message {
         link: LinkId,
         message: Box<MasterToAgent>,
@@ -74,7 +74,7 @@ pub(crate) enum LinkEvent {
     },
 }
 
-/// The loop's end of one stream. Dropping it closes the stream.
+/// The event loop's end of one stream. Dropping it closes the stream.
 #[derive(Debug)]
 pub(crate) struct LinkHandle {
     outgoing: mpsc::Sender<Waiting<AgentToMaster>>,
@@ -108,7 +108,7 @@ impl LinkHandle {
         match self.outgoing.try_send(message) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(Congested),
-            // The loop is about to receive `LinkEvent::Down`.
+            // The stream has closed, so drop the message. The event loop is about to receive `LinkEvent::Down`.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
     }
@@ -177,7 +177,7 @@ impl Masters {
     }
 }
 
-/// Keeps a stream to the leader open until the loop stops. Publishes the leader's host in `host`.
+/// Keeps a stream to the leader open until the event loop stops. Publishes the leader's host in `host`.
 pub(crate) async fn keep(
     masters: Masters,
     local: LocalMasters,
@@ -275,7 +275,8 @@ impl Reports {
         }
     }
 
-    /// Reports a possible impostor, even if the master's absence was already reported.
+    /// Logs that an untrusted user owns the port of a local master. This is logged even if another connection failure
+    /// was logged before.
     fn distrusted(&mut self, error: &DialError) {
         if !std::mem::replace(&mut self.is_distrust_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();

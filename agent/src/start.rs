@@ -451,7 +451,7 @@ impl Recovered {
             volumes,
             agent_key,
         };
-        // Run the loop on a runtime worker, so that messages to and from connections and containers need not wake
+        // Run the event loop on a runtime worker, so that messages to and from connections and containers need not wake
         // another thread.
         let inbox = Inbox { links, containers: events, executors: executor_messages };
         let mut running = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
@@ -494,7 +494,8 @@ impl Recovered {
     }
 }
 
-/// Resolves with the reason if `--ports-policy=enforce` is set but cannot be enforced. Otherwise stays pending.
+/// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be enforced, and returns the
+/// reason. Never resolves otherwise.
 async fn unguarded(containers: &Containerizer) -> String {
     match containers.unguarded().await {
         Some(reason) => reason,

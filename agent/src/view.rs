@@ -1,4 +1,4 @@
-//! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait for the loop.
+//! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait for the event loop.
 
 mod history;
 mod overview;
@@ -38,7 +38,7 @@ const STATUSES_MAX: usize = 16;
 /// Memory limit for all statuses of a task except the newest. The core's memory budget covers only the newest status.
 const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
-/// The state behind GET_TASKS and similar calls.
+/// A read-only copy of the agent's state, from which the API answers GET_TASKS and similar calls.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     state: Arc<RwLock<State>>,
@@ -147,7 +147,7 @@ impl View {
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
             ViewChange::Registered(term) => state.registered = term,
-            // The token key is a secret, so it is not stored in the view.
+            // The key that verifies the master's tokens is a secret, so it is not stored in the view.
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, info) => {
@@ -292,7 +292,7 @@ impl View {
             None => entry.metered().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
-                // Report the executor's usage under the requested task id.
+                // The task shares its executor's container, so report the usage of that container under the task's id.
                 let named =
                     executor.map(|executor| Metered { task: key.1.clone(), ..metered(executor) });
                 named.into_iter().collect()
@@ -373,7 +373,7 @@ impl State {
         tasks.chain(executors).map(|list| Resources::from_proto(list).unwrap_or_default()).sum()
     }
 
-    /// Adds an ended and acknowledged task to the history.
+    /// Adds a task to the history of completed tasks.
     fn remember(&mut self, mut entry: Entry) {
         entry.stage.send_replace(TaskStage::Ended);
         entry.task.stage = TaskStage::Ended;
@@ -636,7 +636,7 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(view.drain(), None);
-        // A later launch, which is rejected, does not bring the drain back.
+        // Rejecting a later launch adds the framework to the view again. The finished drain must not reappear.
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         assert_eq!(view.drain(), None);
     }

@@ -141,7 +141,8 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     rows
 }
 
-/// Returns the reason why a framework is offered nothing. Used when `claim` lists no agents.
+/// Returns the reason why a framework gets no offers, for the case that the master's explanation lists no agents for
+/// it.
 fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),

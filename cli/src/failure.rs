@@ -85,7 +85,7 @@ impl Failure {
         self.starts_again
     }
 
-    /// Returns whether no master was able to process the request, as opposed to refusing it.
+    /// Returns whether the request failed because no master could process it. Returns `false` if a master refused it.
     pub(crate) fn is_master_unavailable(&self) -> bool {
         self.is_master_unavailable
     }

@@ -9,7 +9,7 @@ use crate::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const ASKED_AT_A_TIME: usize = 32;
-/// In a cluster with more agents than this, the agents are not queried for such a task.
+/// Maximum cluster size, in agents, for asking the agents about a task that the master has forgotten.
 const ASKED: usize = 2000;
 
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
@@ -375,7 +375,7 @@ mod tests {
         assert_eq!(noted("web", Some("f0")), "");
     }
 
-    /// A command for a removed agent or task must not hit another agent or task.
+    /// `S1` must not match `S10`. Otherwise a command for a removed agent or task could affect another agent or task.
     #[test]
     fn prefix_does_not_split_number() {
         let named = |id: &str| Named { id: id.to_owned(), names: Vec::new() };

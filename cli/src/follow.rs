@@ -47,7 +47,7 @@ pub(crate) enum Interrupted {
 /// A file to copy and the agent to copy it from.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
-    /// Issues a new token for each connection to the agent.
+    /// Client for the master, which issues a new token for each connection to the agent.
     pub(crate) master: Master,
     pub(crate) agent: get_agents::Agent,
     pub(crate) request: FileRequest,

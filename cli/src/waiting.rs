@@ -20,7 +20,7 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// Adds the labels to a framework.
+    /// Adds labels to `framework` that hold the number of waiting tasks and the resources that each task needs.
     pub(crate) fn tell(&self, framework: Framework) -> Framework {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework

@@ -18,7 +18,8 @@ pub(crate) fn read(pins: &Pins) -> Option<About> {
     About::read_from_bytes(&bytes[..]).ok()
 }
 
-/// Records that the programs of `object` are attached at `root`. `None` marks a replacement in progress.
+/// Records that the programs of `object` are attached to the cgroup `root`. Pass `None` as `object` to record that the
+/// programs are being replaced.
 pub(crate) fn write(pins: &Pins, root: &Root, object: Option<&Object>) -> Result<(), OpenError> {
     let path = pins.map(MAP);
     let about = of(root, object);

@@ -69,7 +69,8 @@ pub struct Accounting {
     pins: Pins,
     maps: Maps,
     state: State,
-    /// Each task's keys in the device map, which cannot be queried by task.
+    /// The keys of each task's entries in the eBPF device map. They are kept here because that map cannot be queried by
+    /// task.
     devices: Mutex<HashMap<u64, Vec<DeviceKey>>>,
     /// Lock that serializes read-modify-write updates of the map of daemon ports.
     daemon_ports: Mutex<()>,
@@ -172,7 +173,8 @@ impl Accounting {
         &self.state
     }
 
-    /// Returns the maximum number of tasks. Adopted maps may differ from the requested capacity.
+    /// Returns the maximum number of tasks. Maps taken over from an earlier agent keep their size, so the result may
+    /// differ from [`Options::capacity`].
     pub fn capacity(&self) -> u32 {
         self.maps.counters.map.max_entries()
     }
@@ -373,8 +375,8 @@ pub fn discard(pins: &Path) -> Result<(), OpenError> {
     if pins.is_dir() && host::is_bpffs(pins) { Pins::open(pins)?.remove() } else { Ok(()) }
 }
 
-/// Removes the programs and maps of agents whose root cgroup no longer exists. `agents` has one pin directory per
-/// agent; `own` is skipped.
+/// Removes the pinned eBPF programs and maps of other agents whose root cgroup no longer exists. The directory `agents`
+/// has one subdirectory per agent. `own` is this agent's subdirectory, which is skipped.
 ///
 /// # Errors
 /// Fails if a pin cannot be removed.

@@ -46,7 +46,8 @@ pub enum OpenError {
     Admit(#[source] AdmitError),
 }
 
-/// Failure to add or update a task. A new task leaves no entries behind.
+/// Failure to add a task to the eBPF maps or to update it. If a new task cannot be added, its partial entries are
+/// removed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     #[error(

@@ -117,8 +117,8 @@ pub enum TakeOver {
     /// The attached programs were incomplete or came from a different eBPF object, so they were replaced. Counters keep
     /// their values.
     Replaced,
-    /// The pinned state had a different map layout or root cgroup, so it was replaced. Running tasks stayed restricted
-    /// throughout, but their counters restart at zero.
+    /// The pinned maps had another format version, or the programs were attached to another cgroup, so both were
+    /// replaced. Running tasks stayed restricted throughout, but their counters restart at zero.
     Renewed,
 }
 
@@ -234,7 +234,7 @@ pub(crate) const PROGRAMS: [Program; 15] = [
     },
 ];
 
-/// The offsets needed to find a socket's task.
+/// Names of the kernel field offsets that a program needs to find the task that owns a socket.
 const SOCKET: &[&str] =
     &["SOCK_CGROUP", "SOCK_NUMBER", "CGROUP_LEVEL", "CGROUP_ANCESTORS", "CGROUP_NODE", "NODE_ID"];
 

@@ -113,7 +113,7 @@ pub const SAFE_DEVICES: [Device; 8] = [
 /// The devices that a task may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Devices {
-    /// No restriction by eBPF.
+    /// The eBPF programs do not restrict the task's device access.
     #[default]
     Unguarded,
     /// Only [`SAFE_DEVICES`] and the listed devices.

@@ -23,7 +23,7 @@ const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 /// Average number of devices per task, which sizes the device map.
 const DEVICES_EACH: u32 = 16;
 
-/// An object whose maps are pinned, but whose programs have not passed the verifier yet.
+/// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its programs yet.
 pub(crate) struct Loaded {
     ebpf: Ebpf,
     types: Option<KernelTypes>,

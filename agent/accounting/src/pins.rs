@@ -1,4 +1,7 @@
-//! The pin directory `<pins>/v<layout>/`, with one file per map (the map's name) and per link (`link_<program>`).
+//! The bpffs directory in which an agent pins its eBPF maps and links.
+//!
+//! The path is `<pins>/v<layout>/`, where the layout is the format version of the maps. Each map has a file with the
+//! map's name, and each link has a file `link_<program>`.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -15,7 +18,7 @@ use crate::host;
 
 #[derive(Debug)]
 pub(crate) struct Pins {
-    /// This agent's directory, with one subdirectory per layout.
+    /// This agent's bpffs directory. It has one subdirectory per layout (format version of the maps).
     parent: PathBuf,
     directory: PathBuf,
 }
@@ -31,7 +34,7 @@ impl Pins {
         Ok(pins)
     }
 
-    /// Returns the directory of the current layout.
+    /// Returns the directory with the pins of the current layout (format version of the maps).
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -61,7 +64,8 @@ impl Pins {
         }
     }
 
-    /// Removes all pins of the current map layout, which detaches their programs.
+    /// Removes all pinned maps and links of the current layout (format version of the maps). Removing a link detaches
+    /// its program.
     pub fn clear(&self) -> Result<(), OpenError> {
         remove_directory(&self.directory)?;
         self.make()
@@ -73,7 +77,8 @@ impl Pins {
         made.map_err(failed("make", &self.directory))
     }
 
-    /// Removes the pins of other layouts, and returns whether there were any.
+    /// Removes the pins left by agents that used another layout (format version of the maps). Returns whether there
+    /// were any such pins.
     pub fn clear_other_layouts(&self) -> Result<bool, OpenError> {
         let mut any = false;
         for path in list(&self.parent)? {
@@ -93,7 +98,7 @@ impl Pins {
     }
 
     /// Removes another agent's pins if the cgroup that its programs were attached to has been deleted. Does nothing if
-    /// that agent has no cgroup links in the current map layout.
+    /// that agent has no pinned cgroup links under this release's layout (format version of the maps).
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let directory = parent.join(format!("v{LAYOUT}"));
         let pins = Pins { parent: parent.to_owned(), directory };

@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 use mezzo_agent_ebpf_common::{Counters, DELAY_BUCKETS, Delays};
 use zerocopy::{FromBytes, Immutable, IntoBytes, Unalign};
 
-/// All counters of one task, over all processors, since it was admitted.
+/// All counters of one task, summed over all CPUs. Counting starts when the task is added to the eBPF maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub counters: Counters,

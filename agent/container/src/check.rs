@@ -18,9 +18,9 @@ pub struct Check {
 /// The two kinds of checks that a task can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckKind {
-    /// `TaskInfo.health_check`.
+    /// A health check (`TaskInfo.health_check`). Repeated failures kill the task.
     Health,
-    /// `TaskInfo.check`.
+    /// A general check (`TaskInfo.check`). Its result is only reported, and never kills the task.
     Check,
 }
 
@@ -61,7 +61,8 @@ pub enum CheckOutcome {
 }
 
 impl CheckOutcome {
-    /// Returns `Ok` if the task is healthy, or the reason why it is not. A result that says nothing about the task gives `None`.
+    /// Returns `Some(Ok(()))` if the check passed, and `Some(Err(reason))` if it failed. Returns `None` if the agent
+    /// could not run the check.
     pub fn verdict(&self) -> Option<Result<(), String>> {
         Some(match self {
             CheckOutcome::Exited(0) | CheckOutcome::Answered(200..=399) => Ok(()),

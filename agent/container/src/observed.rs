@@ -10,7 +10,7 @@ pub enum Observed {
     /// The launcher is starting the container: [`Started`](crate::ContainerEvent::Started) or
     /// [`LaunchFailed`](crate::ContainerEvent::LaunchFailed) will follow.
     Launching,
-    /// The launch failed. Also used if the container left no trace of whether its command ran.
+    /// The launch failed, or the restarted agent cannot determine whether the container's command ever ran.
     Failed {
         message: String,
     },

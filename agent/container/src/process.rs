@@ -62,15 +62,17 @@ pub struct ProcessSpec {
     /// Value for `/proc/PID/oom_score_adj`, 0 to 1000.
     #[prost(uint32, tag = "18")]
     pub oom_score_adj: u32,
-    /// A limit that the launcher writes to a cgroup file just before the command starts, so that the limit does not
-    /// slow down the setup. If the value is not empty, the file's descriptor is passed with the request.
+    /// The CPU quota, as text for the cgroup file. The launcher writes it just before the command starts, so that the
+    /// quota does not slow down the container's setup. If the value is not empty, the descriptor of the cgroup file is
+    /// passed with the request.
     #[prost(bytes = "vec", tag = "19")]
     pub late_limit: Vec<u8>,
     /// Stops the process when its namespaces and mounts are ready, until the agent lets it continue. A socket for this
     /// handshake is passed with the request.
     #[prost(bool, tag = "20")]
     pub pause: bool,
-    /// Replaces the host's file system, so the paths of `confinement` do not apply. Needs a mount namespace.
+    /// The container's own root file system. If set, the container does not see the host's file system, and the host
+    /// paths in `confinement` do not apply. Needs a mount namespace.
     #[prost(message, optional, tag = "21")]
     pub rootfs: Option<Rootfs>,
     /// Volumes to mount, in this order. Needs a mount namespace.

@@ -51,7 +51,8 @@ pub struct Mount {
     pub read_only: bool,
     #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7")]
     pub source: Option<MountSource>,
-    /// Inode number that a source path must have, or 0 for any. A task may rename directories after the agent's check.
+    /// Inode number that the source path must have, or 0 for any. It detects a task that replaces the source directory
+    /// after the agent has checked the path.
     #[prost(uint64, tag = "8")]
     pub source_inode: u64,
 }

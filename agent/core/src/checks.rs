@@ -18,7 +18,7 @@
 //! - Checks queue at most `PENDING_UPDATES_MAX` updates. After that, the next acknowledgement triggers the latest result.
 //! - Two runs of a check are at least `INTERVAL_MIN` apart.
 //!
-//! The shell enforces timeouts, because only the shell knows when a check really began and can stop it.
+//! The I/O shell enforces timeouts, because only the I/O shell knows when a check really began and can stop it.
 
 mod health;
 mod schedule;
@@ -55,7 +55,7 @@ pub(crate) struct Checks {
     postponed: Option<CheckKind>,
 }
 
-/// The consequence of a finished check.
+/// The action to take after a check has finished: nothing, or a status update and possibly a kill of the task.
 pub(crate) enum Finding {
     Unchanged,
     Report { message: Option<String>, kill: bool },
@@ -181,8 +181,9 @@ impl Checks {
         Finding::Report { message: None, kill: false }
     }
 
-    /// Returns a copy of the status `latest` with the current check results. If too many updates are `pending`,
-    /// postpones the update and returns `None`.
+    /// Returns a copy of the status `latest` with the current check results, or `None` if the task is not running.
+    /// `pending` is the number of the task's unacknowledged updates. If it has reached `PENDING_UPDATES_MAX`, postpones
+    /// the update and returns `None`.
     pub(crate) fn update(
         &mut self,
         now: Now,

@@ -65,7 +65,7 @@ impl Core {
         }
         self.departure.begin_unregistering(None);
         self.unregister();
-        // A disconnected agent leaves without notifying the master.
+        // If no master is connected, the call above sent no `Unregister`. The agent leaves anyway.
         self.departure.end_membership(&mut self.identity, &mut self.output);
         let keys = self.tasks.keys_where(|_, _| true);
         let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();

@@ -72,8 +72,8 @@ struct StoredFramework {
 
 #[derive(Debug)]
 struct StoredTask {
-    /// Size of the stored description. It suffices to detect a change, because a task's description changes only when
-    /// its `data` field is dropped.
+    /// Size of the stored `TaskInfo`. Comparing sizes is enough to detect a change, because a `TaskInfo` changes only
+    /// when its `data` field is dropped.
     bytes: usize,
     summary: Bytes,
 }
@@ -146,7 +146,8 @@ impl Descriptions {
         Some(())
     }
 
-    /// Returns the stored description of a framework, or else the description from a task or executor record.
+    /// Returns the `FrameworkInfo` that was checkpointed in a separate record. If there is no such record, returns
+    /// `inline`, the copy from a task or executor record.
     pub(crate) fn framework_or(
         &self,
         id: &FrameworkId,

@@ -1,4 +1,4 @@
-//! Effects that the core returns to the shell.
+//! Effects that the core returns to the I/O shell.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub enum Effect {
         message: Box<AgentToMaster>,
         after: Position,
     },
-    /// Closes the link. The shell may then reconnect.
+    /// Closes the link. The I/O shell may then reconnect.
     CloseLink {
         link: LinkId,
         reason: String,
@@ -108,14 +108,14 @@ pub enum Effect {
 #[derive(Clone, Debug, Default)]
 pub struct Persist {
     pub changes: Vec<Change>,
-    /// The changes must survive a reboot, so the shell syncs them to disk.
+    /// The changes must survive a reboot, so the I/O shell syncs them to disk.
     pub synced: bool,
 }
 
 #[derive(Clone, Debug)]
 pub enum Change {
     PutIdentity(Box<AgentIdentity>),
-    /// The agent is no longer a member of a cluster.
+    /// Deletes the record with the agent's id, because the agent is no longer a member of the cluster.
     DeleteIdentity,
     PutLastLaunch(LaunchPosition),
     PutTask(FrameworkId, TaskId, Box<TaskRecord>),
@@ -179,7 +179,7 @@ impl ExecutorEvent {
 #[derive(Clone, Debug)]
 pub enum ViewChange {
     Agent(Box<v1::AgentInfo>),
-    /// The term of the master that the agent is registered with.
+    /// The election term of the master that the agent is registered with; `None` if the agent is not registered.
     Registered(Option<u64>),
     /// The key with which the master signs tokens for callers of this agent's API; empty if the master issues no
     /// tokens.

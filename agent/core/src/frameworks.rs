@@ -52,7 +52,8 @@ impl Core {
         }
     }
 
-    /// Removes a framework that has no tasks and no executors. Returns the deletion of its description record.
+    /// Removes a framework if it has no tasks and no executors. If its `FrameworkInfo` has a separate checkpoint
+    /// record, returns the change that deletes that record.
     pub(crate) fn remove_framework_if_idle(&mut self, id: &FrameworkId) -> Option<Change> {
         let master_waits = self.frameworks.is_shutting_down(id);
         if !self.frameworks.remove_if_idle(id, &mut self.output) {

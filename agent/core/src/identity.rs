@@ -24,7 +24,7 @@ pub(crate) struct Identity {
 /// How the agent starts, compared with the previous run that wrote the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Startup {
-    /// The agent joins under a new id. Any task records are left over from an earlier membership.
+    /// The agent joins the cluster under a new id. Any task records in the checkpoint belong to an earlier agent id.
     NewAgent,
     /// The host rebooted: the agent keeps its id, but no container has survived.
     Reboot,
@@ -127,7 +127,8 @@ impl Identity {
         Change::PutLastLaunch(self.last_launch)
     }
 
-    /// Deletes the identity from the checkpoint. The next agent in this work directory counts launches from zero.
+    /// Deletes the agent's id from the checkpoint. Also resets the position (term and sequence number) of the last
+    /// launch, so that the next agent in this work directory does not mistake new launches for duplicates.
     pub(crate) fn delete(&mut self, output: &mut Output) {
         self.last_launch = LaunchPosition::default();
         output.persist_synced(vec![Change::DeleteIdentity, self.last_launch_record()]);

@@ -1,4 +1,4 @@
-//! Inputs that the shell passes to the core.
+//! Inputs that the I/O shell passes to the core.
 
 use mezzo_agent_container::ContainerEvent;
 use mezzo_proto::internal::v1::MasterToAgent;

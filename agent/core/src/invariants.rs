@@ -1,4 +1,5 @@
-//! Invariants that hold between any two inputs. Each part checks its own state.
+//! Invariants of the agent's core, which must hold after every input. Each component, such as the tasks or the
+//! executors, checks its own state.
 
 use mezzo_types::{ContainerId, Position, Uuid16};
 

@@ -114,8 +114,9 @@ impl Core {
         }
     }
 
-    /// Returns whether a launch or an operation is new and may be carried out. Closes the link if the term is wrong, and counts a
-    /// duplicate in the counter `repeated`.
+    /// Returns whether a launch or an operation is new and may be carried out. Closes the link if the term in
+    /// `position` is not the term of the connected master. For a duplicate, increments the counter that `repeated`
+    /// selects.
     pub(crate) fn accept_position(
         &mut self,
         link: LinkId,

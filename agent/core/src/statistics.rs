@@ -17,7 +17,8 @@ pub struct Statistics {
     pub container_launch_errors: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Numbers of executors launched and ended. A command task counts only in `executors_ended`.
+    /// Numbers of executors launched and ended. A command task has no executor process, so its launch is not counted,
+    /// but its end counts in `executors_ended`.
     pub executors_launched: u64,
     pub executors_ended: u64,
     /// Messages between frameworks and executors in both directions: forwarded, or dropped because the receiver was

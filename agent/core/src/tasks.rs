@@ -70,7 +70,8 @@ impl Core {
         }
     }
 
-    /// Adds the task's record to `changes`, and any large description that is not stored yet.
+    /// Adds the task's checkpoint record to `changes`. Also adds the separate record of a large `TaskInfo` or
+    /// `FrameworkInfo`, unless that record exists already.
     pub(crate) fn record_task(&mut self, key: &TaskKey, changes: &mut Vec<Change>) {
         let Some(task) = self.tasks.get(key) else { return };
         let record = TaskRecord {

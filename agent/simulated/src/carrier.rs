@@ -77,7 +77,7 @@ type Dial = Pin<Box<dyn Future<Output = Dialled> + Send>>;
 
 struct Dialled {
     agent: Index,
-    /// Generation number of the connection.
+    /// Generation number of the shared connection on which the stream was opened.
     route: u64,
     link: LinkId,
     sender: Sender,

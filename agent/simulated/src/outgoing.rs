@@ -25,7 +25,7 @@ pub(crate) struct Messages {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// Signals that the agent has dropped its sender.
+/// A handle with which the connection's task learns that the agent has dropped its [`Sender`].
 #[derive(Debug)]
 pub(crate) struct Ended {
     shared: Arc<Mutex<Shared>>,

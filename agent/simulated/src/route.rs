@@ -38,7 +38,7 @@ enum State {
     Found {
         leader_search: LeaderSearch,
         client: Client,
-        /// Time of the first accepted stream, which proves that this master leads.
+        /// Time at which this master first accepted a stream. Only the leader accepts streams.
         leads: Option<Instant>,
     },
     /// Placeholder during a state transition.

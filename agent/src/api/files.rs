@@ -225,7 +225,8 @@ pub(crate) struct Reader {
     path: String,
     source: Arc<Source>,
     position: u64,
-    /// Position in the source that corresponds to the caller's offset 0.
+    /// Position in `source` that is reported to the caller as offset 0. It is non-zero if the task's output was rotated
+    /// and the caller reads only the current file.
     base: u64,
     /// Skips large holes, which can span terabytes.
     skips_holes: bool,

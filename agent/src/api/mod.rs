@@ -68,7 +68,7 @@ pub(crate) struct Context {
     pub(crate) master_hostname: watch::Receiver<String>,
     /// Name and value of every flag that is set.
     pub(crate) flags: Vec<v1::Flag>,
-    /// Wall-clock seconds at the start.
+    /// Start time of the agent, in seconds since 1970.
     pub(crate) start_time: f64,
 }
 

@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_access::Caller;
 use mezzo_agent_core::MemoryBudget;
 
-/// All callers together may use 1/`PART` of the agent's file descriptors, and one principal 1/`PART_OF_ONE`.
+/// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of the descriptors, and a
+/// single principal may use a sixteenth.
 const PART: u64 = 8;
 const PART_OF_ONE: u64 = 16;
 

@@ -1,4 +1,4 @@
-//! Connects executors to the event loop: a handle for the API, and the loop's side of the event streams.
+//! Connects executors to the event loop: a handle for the API, and the event loop's side of the event streams.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ const STREAM_EVENTS_MAX: usize = 1024;
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 /// Maximum bytes of queued events for all frameworks together.
 const EVENT_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of executor calls queued for the loop. Further callers wait until the queue has room.
+/// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
 
-/// A message from an executor's connection to the loop.
+/// A message from an executor's connection to the event loop.
 #[derive(Debug)]
 pub(crate) enum ExecutorMessage {
     Call {
@@ -41,12 +41,12 @@ pub(crate) enum ExecutorMessage {
     Gone(ExecutorStreamId),
 }
 
-/// The loop has stopped because the agent is shutting down.
+/// The event loop has stopped because the agent is shutting down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the agent is shutting down")]
 pub(crate) struct Gone;
 
-/// Sends executor calls to the loop. Cheap to clone.
+/// Sends executor calls to the event loop. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ExecutorHandle {
     inbox: mpsc::Sender<ExecutorMessage>,
@@ -69,7 +69,7 @@ impl ExecutorHandle {
         self.send(call, container, None).await
     }
 
-    /// Opens a stream. Events come on the receiver until it closes.
+    /// Sends a SUBSCRIBE call to the event loop. If the call is accepted, returns the executor's event stream.
     pub(crate) async fn subscribe(
         &self,
         call: Call,
@@ -116,14 +116,15 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let (inbox, gone) = (self.inbox.clone(), ExecutorMessage::Gone(self.stream));
-        // A destructor cannot await, so a task sends the message. The send fails harmlessly if the loop has stopped.
+        // A destructor cannot await, so a task sends the message. The send fails harmlessly if the event loop has
+        // stopped.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { inbox.send(gone).await.ok() });
         }
     }
 }
 
-/// The loop's side of all executor streams and pending calls.
+/// The event loop's side of all executor streams and pending calls.
 #[derive(Debug)]
 pub(crate) struct Executors {
     streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
@@ -173,7 +174,7 @@ impl Executors {
     pub(crate) fn send(&mut self, stream: ExecutorStreamId, event: ExecutorEvent) -> bool {
         let Some((framework, events)) = self.streams.get(&stream) else { return true };
         let sent = match self.memory.hold(framework, event.bytes(), event) {
-            // Ignore a closed stream here: the loop learns about it through `ExecutorMessage::Gone`.
+            // Ignore a closed stream here: the event loop learns about it through `ExecutorMessage::Gone`.
             Some(event) => {
                 !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
             }

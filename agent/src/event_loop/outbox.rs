@@ -8,10 +8,10 @@ use mezzo_types::Position;
 #[derive(Debug)]
 pub(crate) struct Outbox<E> {
     waiting: VecDeque<(Position, E)>,
-    /// The last position that was handed to the store.
+    /// Position (sequence number) of the last checkpoint write that was handed to the store.
     written: Position,
-    /// Batches that the store still has to sync, oldest first. Each entry has the position before the batch and the batch's
-    /// last position.
+    /// Batches of checkpoint writes that the store still has to sync, oldest first. Each entry is a pair of write
+    /// positions: the last write before the batch, and the last write in the batch.
     syncing: VecDeque<(Position, Position)>,
 }
 

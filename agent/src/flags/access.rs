@@ -99,7 +99,8 @@ pub(crate) struct Access {
 }
 
 impl AccessFlags {
-    /// Returns whether every realm requires authentication. `own` holds the agent's own TLS and credential flags.
+    /// Returns whether the read-only endpoints, the operator API and the executor API all require authentication. `own`
+    /// holds the agent's own TLS and credential flags.
     pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
         let can_know = self.can_know() || own.tls_ca.is_some();
         let closed = |flag: Option<bool>| flag.unwrap_or(self.requires_authentication(can_know));
@@ -109,8 +110,9 @@ impl AccessFlags {
             && closed(self.authenticate_http_executors)
     }
 
-    /// Returns whether authentication is required by default. During a migration to TLS some callers have no
-    /// certificate yet.
+    /// Returns whether authentication is required by default. `can_know` is true if any way to identify callers is
+    /// configured, including client certificates. With `--allow-plaintext`, certificates alone do not make
+    /// authentication required, because some callers have no certificate yet.
     fn requires_authentication(&self, can_know: bool) -> bool {
         self.can_know() || can_know && !self.allow_plaintext
     }

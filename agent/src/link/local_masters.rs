@@ -23,13 +23,14 @@ use crate::link::dial::dial;
 /// Time for a local master to accept a connection.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Protects and verifies the masters on this machine. Cheap to clone.
+/// Keeps tasks from impersonating a master on this machine: denies the masters' ports to tasks, and checks which user
+/// owns a master's socket. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalMasters {
     /// The eBPF handle that denies the masters' ports to tasks.
     accounts: Option<Accounts>,
     trusted: TrustedUsers,
-    /// Addresses that were looked up already.
+    /// Master addresses that are already known to resolve to this machine, and so need no further lookup.
     known: Arc<Mutex<BTreeSet<String>>>,
 }
 

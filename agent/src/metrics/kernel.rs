@@ -8,13 +8,13 @@ use mezzo_telemetry::{Families, Labels};
 /// The scope of a metric, which determines its name prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetricScope {
-    /// `mezzo_task_…`.
+    /// A metric of a single task, with the prefix `mezzo_task_`.
     Task,
-    /// `mezzo_tasks_…`.
+    /// A sum over all tasks, with the prefix `mezzo_tasks_`.
     AllTasks,
 }
 
-/// A family's name in each scope.
+/// The two names of a Prometheus metric family: for a single task, and for the sum over all tasks.
 #[derive(Clone, Copy, Debug)]
 struct Name {
     task: &'static str,
@@ -36,7 +36,7 @@ impl Name {
     }
 }
 
-/// Traffic by family, protocol and direction.
+/// Selects the traffic counters of one address family, protocol and direction.
 type FlowOf = fn(&Counters) -> &Flow;
 
 const FLOWS: [([&str; 3], FlowOf); 12] = [
@@ -65,7 +65,8 @@ enum Unit {
     Us,
 }
 
-/// A counter other than traffic: its feature, family, distinguishing label, unit and accessor.
+/// Definition of a metric other than network traffic: the eBPF feature that it needs, its name, an optional label (name
+/// and value), its unit, and the function that reads its value.
 type Counter = (Feature, Name, Option<(&'static str, &'static str)>, Unit, fn(&Counters) -> u64);
 
 const READ: Option<(&str, &str)> = Some(("operation", "read"));
@@ -101,7 +102,7 @@ const COUNTERS: [Counter; 19] = [
     (Feature::Ports, name!("udp_unassigned"), None, Unit::One, |c| c.udp_unassigned),
 ];
 
-/// Covers both port and device denials.
+/// Metric for the port and device denials that were only counted, because they exceeded the rate limit for reports.
 const UNREPORTED: Name = name!("unreported_denials");
 
 const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");

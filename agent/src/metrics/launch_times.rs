@@ -1,4 +1,4 @@
-//! Measures launch latency, from the loop receiving the request until it learns that the command was executed.
+//! Measures launch latency, from the event loop receiving the request until it learns that the command was executed.
 
 use std::collections::HashMap;
 use std::time::Instant;

@@ -230,7 +230,8 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::Nothing { .. })));
         fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));
-        // The identity counts as lost, because it is always written before any task.
+        // The store has a task, but no records of the agent's identity and its last launch. A store with tasks always
+        // has both, so the repair reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
         let again = repair(work.path(), true).expect("looks");

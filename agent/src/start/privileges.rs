@@ -12,8 +12,9 @@ use mezzo_agent_sys::{
 const OWN: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LINUX_IMMUTABLE,MKNOD,NET_ADMIN,NET_BIND_SERVICE,\
                    PERFMON,SETFCAP,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
 
-/// Capabilities removed from the bounding set regardless of flags: kernel modules, raw I/O, the clock, reboot, audit
-/// and MAC policy. The list is fixed, because the launcher keeps the bounding set of the agent that started it.
+/// Capabilities that the agent always removes from its bounding set: kernel modules, raw I/O, the clock, reboot, audit
+/// and MAC policy. No flag changes this list. The launcher outlives the agent and keeps the bounding set that it
+/// inherited, so a changed flag would have no effect on it.
 const FORBIDDEN: &str = "AUDIT_CONTROL,AUDIT_READ,BLOCK_SUSPEND,MAC_ADMIN,MAC_OVERRIDE,SYS_BOOT,SYS_MODULE,SYS_PACCT,SYS_RAWIO,\
                          SYS_TIME,WAKE_ALARM";
 

@@ -46,7 +46,7 @@ impl View {
         framework: &FrameworkId,
         executor: &ExecutorId,
     ) -> Result<(), Denied> {
-        // The user is unknown if the executor has dropped out of the history.
+        // `user` is `None` if the executor has ended and was evicted from the history of completed executors.
         let user = self.read().user_of(framework, executor);
         caller.check(Action::AccessSandboxes, user.as_deref()).inspect_err(|denied| {
             let order = format!("READ sandbox of '{executor}' of framework {framework}");

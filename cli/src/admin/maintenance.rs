@@ -151,7 +151,7 @@ fn planned(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
     rows.into_values().collect()
 }
 
-/// The JSON form of a planned machine. Times are seconds since 1970.
+/// The JSON form of a machine in the maintenance schedule. Times are seconds since 1970.
 #[derive(Debug, Serialize)]
 struct PlanRow {
     machine: String,

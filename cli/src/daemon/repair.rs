@@ -5,8 +5,8 @@ use std::fmt::Display;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Prints a repair report. Fails if damage remains, so that scripts notice. `instead` is the advice to give if
-/// a repair is not the right remedy.
+/// Prints a repair report. Fails if the store is damaged and was not replaced, so that scripts notice. The error
+/// suggests `--yes`, unless `instead` gives other advice.
 pub(crate) fn print(
     report: &impl Display,
     sound: bool,

@@ -50,7 +50,7 @@ pub(crate) struct TaskRow {
 
     #[serde(skip)]
     age_seconds: Option<f64>,
-    /// True if the task is running and has a health check.
+    /// True if the task is running and has a health check. The table then shows `starting` until the first result.
     #[serde(skip)]
     unknown_health: bool,
 }

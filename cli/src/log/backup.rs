@@ -48,7 +48,7 @@ impl Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        // After `finish` the temporary name no longer exists.
+        // Ignore the error: if `finish` succeeded, the file has been renamed.
         let _ = fs::remove_file(&self.temporary);
     }
 }

@@ -116,7 +116,8 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
-    /// Returns the framework's user. In an image it applies only if neither `--user` nor the image names a user.
+    /// Returns the user for the `FrameworkInfo`. With `--image` this is root, and tasks run as root only if neither
+    /// `--user` nor the image names a user.
     pub(crate) fn user(&self) -> Result<String, Failure> {
         if self.container.image.is_some() {
             return Ok("root".to_owned());

@@ -185,7 +185,7 @@ impl Batch {
                 if was_running { Transition::None } else { Transition::Running(at) }
             }
             TaskState::TaskUnreachable => Transition::Unreachable(at),
-            // Any other state proves that the launch arrived.
+            // Any other state, such as TASK_STARTING, proves that the launch reached the cluster.
             _ => {
                 if !was_running {
                     entry.phase = Phase::Alive { running: false };
@@ -310,7 +310,7 @@ mod tests {
         let dropped = because(Reason::InvalidOffers, status("t.0", TaskState::TaskDropped));
         assert_eq!(batch.update(&dropped), Transition::Waiting);
         assert_eq!(batch.place(&offer(1.0)).len(), 1);
-        // Any other reason ends the task and is reported to the user.
+        // TASK_DROPPED with a reason other than invalid offers is not retried. It ends the task.
         let dropped = because(Reason::AgentRestarted, status("t.0", TaskState::TaskDropped));
         assert_eq!(batch.update(&dropped), Transition::Over(0));
     }

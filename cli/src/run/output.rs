@@ -25,7 +25,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Begins to copy from the agent that has the task.
+    /// Starts copying the task's stdout and stderr from its agent in the background.
     pub(crate) fn start(
         global: Global,
         agent_id: v1::AgentId,

@@ -41,7 +41,7 @@ pub(crate) struct Runner<'r> {
     arguments: &'r RunArguments,
     /// The framework description that this run sends to the master.
     framework: Framework,
-    /// True if the framework's labels on the master say that tasks wait for an offer.
+    /// True while the labels of the framework on the master hold the number of tasks that wait for an offer.
     is_waiting_told: bool,
     calls: Calls,
     events: Events,
@@ -150,7 +150,8 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Prints why tasks are waiting, and publishes them on the master for `mezzo ps`.
+    /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the framework's labels,
+    /// so that `mezzo ps` can show them.
     async fn explain(&mut self) {
         let (count, demand) = (self.batch.waiting(), self.demand());
         let mut text = self.shortage.explain(count, demand);
@@ -343,7 +344,8 @@ impl<'r> Runner<'r> {
                  tasks end: {error}"
             ));
         }
-        // An unacknowledged update would delay the task's later updates.
+        // Acknowledge the last status update before detaching. The agent sends no further updates for a task until the
+        // previous update is acknowledged.
         if let Err(error) = self.events.settle().await {
             warn(&format!("could not acknowledge the last status update: {error}"));
         }

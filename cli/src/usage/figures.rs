@@ -183,8 +183,8 @@ impl Figures {
 }
 
 impl Row for Figures {
-    /// All columns except the last fit into 100 characters. A narrow terminal cuts off the last column, so it is the
-    /// least important.
+    /// All columns except the last fit into 100 characters. The least important column comes last, because a narrow
+    /// terminal cuts it off.
     const HEADINGS: &'static [&'static str] = &[
         "TASK", "CPUS", "OF", "THROT", "RUNQ99", "MEMORY", "THR", "RX/s", "TX/s", "RD/s", "WR/s",
         "DENIED", "AGENT",

@@ -65,11 +65,11 @@ struct Report {
     figures: Figures,
     /// Most recent denials, oldest first.
     recent_denials: Vec<Refusal>,
-    /// Disabled features, which explain null or estimated values.
+    /// The eBPF features that are off on the task's agent. They explain why some values are null or estimated.
     features_off: Vec<Off>,
 }
 
-/// A kernel feature that is disabled on the task's agent.
+/// An eBPF feature that is off on the task's agent.
 #[derive(Debug, Serialize)]
 struct Off {
     name: String,

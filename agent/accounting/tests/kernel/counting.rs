@@ -159,8 +159,8 @@ fn short_tasks_leave_no_map_entries() {
     assert!(accounting.delays().expect("reads").is_empty());
 }
 
-/// Admits tasks as fast as possible. Cgroups and map entries draw on the same kernel memory, which is refilled
-/// asynchronously.
+/// Adds tasks from several threads as fast as possible. The kernel allocates map entries from a small pool that it
+/// refills asynchronously, so such a burst can cause a temporary ENOMEM.
 #[test]
 fn admits_every_task_of_a_burst() {
     const THREADS: usize = 8;

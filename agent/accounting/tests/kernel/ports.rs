@@ -108,7 +108,8 @@ fn daemon_ports_are_refused_under_every_policy() {
         let said = bind(&task, &["31890", "31891", "31892"]);
         assert_eq!(said, [ALL_REFUSED, ALL_REFUSED, ALL_FINE], "{name}");
     }
-    // The ports stay denied while tasks run, and the next agent can add more.
+    // The daemon ports stay denied across an agent restart if a task is running. The restarted agent can add more
+    // ports.
     let running = rig.task("running");
     let mut options = rig.options();
     options.daemon_ports = vec![31892];
@@ -117,7 +118,8 @@ fn daemon_ports_are_refused_under_every_policy() {
     let accounting =
         Accounting::open(&options, &[(running.id, observed.clone())]).expect("opens again");
     assert_eq!(bind(&running, &["31890", "31892"]), [ALL_REFUSED, ALL_REFUSED]);
-    // Without tasks the set is reset, which frees the ports that daemons no longer use.
+    // If the agent restarts while no task runs, the set of denied daemon ports is reset. Tasks may then bind the ports
+    // that daemons no longer use.
     drop(accounting);
     options.daemon_ports = vec![31891];
     let accounting = Accounting::open(&options, &[]).expect("opens once more");

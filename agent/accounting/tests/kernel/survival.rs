@@ -93,7 +93,8 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let (owner, said) = Owner::start(&rig);
     assert_eq!(said, "Fresh []");
     let mut prober = Prober::new(&task);
-    // Read the pinned map directly; only the counters show the prober's progress.
+    // Read the task's count of denied binds from the pinned map. That count is the only sign that the prober is still
+    // trying to bind.
     let maps = |task: &Task| {
         let path = rig.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();

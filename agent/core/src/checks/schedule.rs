@@ -22,7 +22,7 @@ pub(crate) struct Schedule {
 enum Phase {
     /// The next run starts at this monotonic time, in nanoseconds.
     Due(u64),
-    /// The shell is running the check.
+    /// The I/O shell is running the check.
     Running,
     /// The check never runs again.
     Stopped,

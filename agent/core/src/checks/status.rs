@@ -5,7 +5,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::check_status_info::{Command, Http, Tcp};
 use v1::check_info::Type;
 
-/// Returns the status of a check without a result: its type, and an empty result of that type.
+/// Returns the `CheckStatusInfo` for a check that has no result. Only the check's type is filled in.
 pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo> {
     let mut status = v1::CheckStatusInfo { r#type: check.r#type, ..Default::default() };
     match check.r#type() {

@@ -80,7 +80,8 @@ impl Containers {
         });
     }
 
-    /// Adds a checkpointed container. It belongs to a command task until an executor claims it.
+    /// Adds a container from the checkpoint. The record does not say whether the container runs a command task or an
+    /// executor, so a command task is assumed until [`Self::claim`] assigns the container to an executor.
     pub(super) fn recover(&mut self, record: ContainerRecord) {
         let ContainerRecord { pid, start_time_ticks, .. } = record;
         let process = (pid != 0).then_some(Process { pid, start_time_ticks });
@@ -108,7 +109,7 @@ impl Containers {
         }
     }
 
-    /// Asks the shell to destroy a container, at most once.
+    /// Asks the I/O shell to destroy a container, at most once.
     pub(crate) fn destroy(&mut self, id: &ContainerId, output: &mut Output) {
         let Some(container) = self.by_id.get_mut(id) else { return };
         if !std::mem::replace(&mut container.destroying, true) {

@@ -19,7 +19,7 @@ enum Phase {
     EndingTasks,
     /// The agent unregisters as soon as it reaches a master.
     Unregistering,
-    /// The identity is deleted; tasks may still be ending.
+    /// The agent has deleted its id from the checkpoint. Some tasks may still be shutting down.
     Unregistered,
     Left,
 }
@@ -51,7 +51,7 @@ impl Departure {
         }
     }
 
-    /// Deletes the identity if the agent is waiting to unregister. Returns whether it was waiting.
+    /// Deletes the agent's id from the checkpoint if the phase is `Unregistering`. Returns `false` in any other phase.
     pub(super) fn end_membership(&mut self, identity: &mut Identity, output: &mut Output) -> bool {
         if self.phase != Phase::Unregistering {
             return false;

@@ -13,26 +13,26 @@ use crate::input::{ExecutorStreamId, RequestId};
 /// The reason for refusing a call of an executor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExecutorRefusal {
-    /// HTTP 400.
+    /// The call is invalid, or names an unknown framework or executor (HTTP 400).
     #[error("{0}")]
     BadRequest(String),
-    /// HTTP 403.
+    /// The executor must send SUBSCRIBE before this call (HTTP 403).
     #[error("Executor is not subscribed")]
     NotSubscribed,
-    /// HTTP 403.
+    /// The caller's token was issued for an earlier container of this executor (HTTP 403).
     #[error(
         "the executor token is no longer valid: it belongs to an earlier run of the executor, \
          whose container '{0}' has ended"
     )]
     Earlier(ContainerId),
-    /// HTTP 503.
+    /// The framework has too many unacknowledged status updates (HTTP 503).
     #[error(
         "the agent cannot queue this status update, because the framework has not acknowledged {} \
          KiB of earlier updates; keep the update, and send it again with the next SUBSCRIBE",
         .bytes >> 10
     )]
     FullBacklog { bytes: usize },
-    /// HTTP 501.
+    /// This release does not know the call's type (HTTP 501).
     #[error("call type {0} is unknown")]
     Unknown(i32),
 }
@@ -109,7 +109,8 @@ impl Core {
         let Some(executor) = self.executors.get(&key) else {
             return bad("Executor cannot be found");
         };
-        // Processes that an earlier run of the executor left behind still have the token of that run.
+        // Reject a token that was issued for an earlier container of this executor. Leftover processes of that
+        // container still have the token.
         if let Some(container) = container.filter(|id| id != executor.container()) {
             return Err(ExecutorRefusal::Earlier(container));
         }

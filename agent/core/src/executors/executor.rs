@@ -85,8 +85,8 @@ impl Executor {
         }
     }
 
-    /// Creates an executor whose container is launched with the resources of its `first` tasks. The caller must still
-    /// add each task with [`Self::adopt`].
+    /// Creates an executor with the tasks in `first` queued. Its container is launched with their resources, so they
+    /// need not wait for a resize. The caller must still add each task with [`Self::adopt`].
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
@@ -108,7 +108,8 @@ impl Executor {
         Some(Executor { phase, used: phase != ExecutorPhase::Registering, ..new })
     }
 
-    /// Returns the executor's record, without its framework. Adds a large description to `changes` if needed.
+    /// Returns the executor's checkpoint record, with `framework_info` unset. A large `ExecutorInfo` is stored in a
+    /// separate record, which is added to `changes` unless it exists already.
     pub(super) fn record(
         &self,
         key: &ExecutorKey,
@@ -260,7 +261,8 @@ impl Executor {
         self.due_ns = None;
     }
 
-    /// Begins a shutdown. Returns whether it is graceful, which requires an executor that has connected before.
+    /// Begins to shut the executor down. Returns `true` if the executor gets a grace period, and `false` if it has
+    /// never subscribed and so cannot receive SHUTDOWN.
     pub(super) fn shut_down(&mut self, now: Now, config: &Config) -> bool {
         let graceful = self.phase != ExecutorPhase::Registering || self.stream.is_some();
         self.terminate();

@@ -27,7 +27,8 @@ pub(crate) struct ExecutorLaunch {
     pub(crate) executor: v1::ExecutorInfo,
     pub(crate) position: LaunchPosition,
     pub(crate) group: bool,
-    /// The master expects a new executor, and has accounted for its resources.
+    /// True if the master expects this launch to start a new executor. The master then already counts that executor's
+    /// resources as used.
     pub(crate) launch_executor: bool,
     /// Allocation role of all resources.
     pub(crate) role: String,

@@ -24,7 +24,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Creates the queue of a container that is launched with the resources of `first`.
+    /// Creates a queue that holds the batch `first`. The container is launched with that batch's resources, so the
+    /// batch does not wait for a resize.
     pub(super) fn with_first(first: Batch) -> Self {
         Queue { batches: [(first, 0)].into(), ..Queue::default() }
     }

@@ -65,8 +65,10 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Returns the tasks that can no longer be delivered: tasks that were sent but are not among those the executor
-    /// `received`, and queued batches whose secrets were lost in an agent restart.
+    /// Returns the tasks that can no longer be delivered to the executor:
+    ///
+    /// - tasks that were sent, have no status yet, and are missing from `received`;
+    /// - queued tasks whose secrets were lost in an agent restart, and the other tasks of their task groups.
     fn undeliverable_tasks(&self, key: &ExecutorKey, received: &BTreeSet<TaskId>) -> Vec<TaskKey> {
         let Some(executor) = self.executors.get(key) else { return Vec::new() };
         let unconfirmed = |task: &Task| !task.is_undelivered() && task.latest().is_none();

@@ -15,11 +15,12 @@ use crate::tasks::{KillCause, Task, TaskKey};
 use crate::updates::limit_nesting;
 
 impl Core {
-    /// Accepts an update. Duplicates and updates of ended, unknown or abandoned tasks are acknowledged without being forwarded.
+    /// Accepts a status update from an executor. Some updates are acknowledged without being forwarded: duplicates, and
+    /// updates of tasks that have ended, are unknown or belong to a removed framework.
     ///
     /// # Errors
-    /// The framework's backlog is full, so the executor must keep the update. A terminal update is always accepted, because the
-    /// framework has no other way to learn how the task ended.
+    /// The framework's backlog is full, so the executor must keep the update. A terminal update is always accepted,
+    /// because the framework has no other way to learn how the task ended.
     pub(super) fn executor_update(
         &mut self,
         now: Now,
@@ -122,7 +123,8 @@ impl Core {
                 _ if super::validation::update(&update.status, &key.1).is_err() => {
                     self.statistics.updates_invalid += 1;
                 }
-                // The executor keeps a refused update, and sends it again with its next SUBSCRIBE.
+                // Ignore the error for a full backlog. The update stays unacknowledged, so the executor sends it again
+                // with its next SUBSCRIBE.
                 _ => drop(self.executor_update(now, key, update.status)),
             }
         }

@@ -6,12 +6,13 @@ use mezzo_proto::v1::executor::{Call, call};
 use mezzo_proto::v1::task_status::Source;
 use mezzo_types::{ExecutorId, Uuid16};
 
-/// Validates a call without the agent's state. The error completes "Failed to validate Executor::Call: …".
+/// Performs the checks of an executor's call that do not depend on the agent's state.
 ///
 /// The checks and their order follow Mesos 1.11, `src/common/validation.cpp`.
 ///
 /// # Errors
-/// Returns a message that names the field and the rule.
+/// Returns a message that names the field and the rule. The message is meant to follow the prefix "Failed to validate
+/// Executor::Call: ".
 pub fn validate_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());

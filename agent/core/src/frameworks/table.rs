@@ -138,8 +138,9 @@ impl Frameworks {
         ))
     }
 
-    /// Checks that a framework may add `count` tasks and executors. The total of its principal must not exceed the
-    /// number of slots that are currently free, so that other principals can still launch tasks.
+    /// Checks that a framework may add `count` tasks and executors to the agent, which holds at most `MEMBERS_MAX`. The
+    /// principal's total, including the new ones, must not exceed the number of currently free slots. One principal can
+    /// therefore take only about half of the slots, and other principals can still launch tasks.
     pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {
@@ -178,7 +179,8 @@ impl Frameworks {
         true
     }
 
-    /// Returns the framework's description for a task or executor record. Adds a large description to `changes` if needed.
+    /// Returns the `FrameworkInfo` to put into a task or executor record. A large `FrameworkInfo` is stored in a
+    /// separate record, which is added to `changes` unless it exists already.
     pub(crate) fn info_for_record(
         &self,
         id: &FrameworkId,

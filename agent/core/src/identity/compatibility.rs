@@ -20,7 +20,8 @@ pub enum RecoverError {
         field: String,
         was: String,
         is: String,
-        /// Text that precedes the last remedy in the message: "or ", or an additional remedy followed by ", or ".
+        /// Text that the error message inserts before its last suggested fix: either "or ", or one more suggestion
+        /// followed by ", or ".
         or: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
@@ -194,7 +195,8 @@ mod tests {
         }
     }
 
-    /// Returns the field that each policy rejects, if any.
+    /// Returns the name of the changed field that the `Equal` policy rejects, and the same for `Additive`. `None` means
+    /// that the policy accepts the change.
     fn rejected_fields(was: &v1::AgentInfo, is: &v1::AgentInfo) -> [Option<String>; 2] {
         [ReconfigurationPolicy::Equal, ReconfigurationPolicy::Additive].map(|policy| {
             check(policy, was, is).err().map(|error| match error {
@@ -210,7 +212,8 @@ mod tests {
         assert_eq!(rejected_fields, [equal, additive].map(|field| field.map(str::to_owned)));
     }
 
-    /// Earlier releases did not limit the length of roles.
+    /// Earlier releases did not limit the length of role names, so a checkpointed reservation may have a very long
+    /// role.
     #[test]
     fn reservations_for_long_roles_are_kept() {
         let configured = Resources::parse("disk:100", "*").expect("valid");

@@ -15,13 +15,15 @@ use self::entry::Detail;
 pub(super) use self::entry::Entry;
 use self::size::Size;
 
-/// Maximum size of the lists at [`Detail::Brief`]. The limit on the number of tasks keeps minimal entries below this size.
+/// Maximum size of a registration's lists at [`Detail::Brief`]. At [`Detail::Minimal`] the lists always fit, because
+/// the number of tasks is limited.
 const BRIEF_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of bytes that full descriptions may add to the lists. The master accepts 64 MiB, so this limit and
 /// `BRIEF_BYTES_MAX` leave 16 MiB for the agent's resources.
 const FULL_BYTES_MAX: usize = 16 << 20;
 
-/// Returns a registration that contains only the lists of the entries.
+/// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.
+/// Shortens `entries` as needed to stay within the master's limits.
 pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
     let (full, size) = measured(entries, Detail::Full, FULL_BYTES_MAX);
     if size.is_some_and(|size| size.dominant_share(FULL_BYTES_MAX) <= 1.0) {
@@ -46,7 +48,7 @@ fn measured(entries: &[Entry<'_>], detail: Detail, bytes_max: usize) -> (Registe
     (register, size)
 }
 
-/// The detail at which each entry is listed.
+/// The level of detail chosen for each entry of a registration, and the resulting sizes.
 struct Selection<'a> {
     entries: &'a [Entry<'a>],
     chosen: Vec<(Detail, Size)>,
@@ -61,7 +63,8 @@ impl<'a> Selection<'a> {
         Selection { entries, chosen, total }
     }
 
-    /// Raises as many entries as possible to `detail`, the smallest first.
+    /// Gives as many entries as possible the level `detail` without exceeding `bytes_max` or the master's other limits.
+    /// The smallest entries go first.
     fn raise(&mut self, detail: Detail, bytes_max: usize) {
         let candidate = |(at, entry)| Some((at, size_of_entry(entry, detail)?));
         let mut candidates: Vec<_> =

@@ -8,7 +8,8 @@ use crate::core::Core;
 use crate::input::LinkId;
 
 impl Core {
-    /// Registers over a new link, unless the agent's resources are about to change.
+    /// Sends `Register` if the link is new. Does nothing while volumes are being created, or while an agent without an
+    /// id is still destroying orphaned containers.
     pub(crate) fn register_if_ready(&mut self) {
         // A new agent offers all resources of its host, so it registers only after the previous agent's containers are
         // destroyed.
@@ -21,8 +22,9 @@ impl Core {
         self.send_register(id, digest);
     }
 
-    /// Returns a digest of the tasks, which replaces the task list in a registration. Returns `None` if the master
-    /// needs the full list: a digest cannot show which tasks have ended or are abandoned.
+    /// Returns a hash of the task ids and frameworks, which a registration can send instead of the task list. Returns
+    /// `None` if a task has ended or its framework was removed. A hash cannot show that, so the master needs the full
+    /// list.
     fn task_digest(&self) -> Option<TaskDigest> {
         if self.tasks.iter().any(|(_, task)| task.has_ended() || task.is_abandoned()) {
             return None;

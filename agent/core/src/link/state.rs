@@ -22,7 +22,8 @@ const DEFERRED_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     connection: Option<Connection>,
-    /// The last master accepted a digest of the tasks in place of the task list. This flag is not checkpointed.
+    /// True if the master of the last registration announced that it accepts a hash of the tasks instead of the task
+    /// list. This flag is not checkpointed.
     takes_digests: bool,
 }
 
@@ -39,7 +40,7 @@ struct Connection {
     /// Monotonic time at which to check next whether the master has timed out. Incoming messages do not move this
     /// deadline.
     due_ns: Option<u64>,
-    /// Messages that wait for a volume operation, in the order of their arrival.
+    /// Messages from the master that wait until an earlier operation has created its volumes, oldest first.
     deferred: VecDeque<MasterToAgent>,
 }
 

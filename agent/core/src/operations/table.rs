@@ -29,7 +29,7 @@ pub(crate) struct Operations {
     total: Resources,
     by_uuid: BTreeMap<Uuid16, Operation>,
     updates: UpdateStreams<Uuid16, Pending>,
-    /// The operation whose volume directories the shell is creating.
+    /// The operation whose volume directories the I/O shell is creating.
     creating: Option<(Request, Plan)>,
 }
 
@@ -159,7 +159,8 @@ impl Operations {
         self.by_uuid.insert(operation.request.uuid, operation);
     }
 
-    /// Returns `false` if the status has no valid uuid, or if the operation has another update already.
+    /// Queues an operation's status update for sending. Returns `false` if the status has no valid uuid, or if the
+    /// operation has another update already.
     fn enqueue(
         &mut self,
         now: Now,

@@ -160,9 +160,9 @@ impl Core {
         if may_stay && self.updates.check_capacity(&key.0).is_ok() {
             return self.report(now, key, status, changes);
         }
-        // Send this rejection once without storing it. Otherwise a framework that never acknowledges could pile up
-        // rejections without limit. If the update is lost, the master ends the task at the next registration, which
-        // does not list it.
+        // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without
+        // storing it. Otherwise a framework that never acknowledges could pile up rejections without limit. If the
+        // update is lost, the master ends the task at the next registration, which does not list it.
         changes.extend(self.remove_task(key));
         self.output.persist(changes);
         self.send_status_once(key, status, self.output.position());

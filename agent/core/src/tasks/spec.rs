@@ -39,9 +39,10 @@ pub(crate) struct TaskSpec {
     info: Arc<v1::TaskInfo>,
     /// The encoding of `info`. It keeps the framework's original bytes unless secrets or data were removed.
     raw: Bytes,
-    /// The original of a task that has secrets. It is never checkpointed.
+    /// The task as the framework sent it, with its secrets; `None` if it has no secrets or they were dropped. This copy
+    /// is never checkpointed.
     with_secrets: Option<TaskForExecutor>,
-    /// Memory that the fields above use.
+    /// Memory in bytes that `info`, `raw` and `with_secrets` use.
     bytes: usize,
 }
 

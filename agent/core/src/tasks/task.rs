@@ -48,13 +48,13 @@ pub(crate) struct Task {
     abandoned: bool,
 }
 
-/// The relation between a task and its executor.
+/// The executor that a task was launched for, and the state of the task's delivery to that executor.
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) executor: ExecutorId,
     /// Position (term and sequence number) of the master's launch message that contained the task.
     pub(crate) position: LaunchPosition,
-    /// The tasks of that launch form a task group.
+    /// True if the task was launched as part of a task group.
     pub(crate) group: bool,
     /// The task was sent to the executor, which may not have received it.
     pub(crate) delivered: bool,
@@ -166,8 +166,8 @@ impl Task {
         self.spec.take_original()
     }
 
-    /// Reduces the memory of a rejected task. Drops its data and secrets; if `fits` rejects the remaining size, keeps only
-    /// its ids and its user.
+    /// Reduces the memory that a rejected task uses, by dropping its data and secrets. If `fits` returns `false` for
+    /// the remaining size, drops everything except the task's ids and user.
     pub(super) fn shrink(&mut self, fits: impl FnOnce(usize) -> bool) {
         self.spec.drop_data_and_secrets();
         if !fits(self.bytes()) {

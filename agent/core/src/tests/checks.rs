@@ -281,7 +281,7 @@ fn update_carries_results_of_both_checks() {
     assert_eq!(latest.healthy, Some(true));
     let command = latest.check_status.and_then(|status| status.command);
     assert_eq!(command.and_then(|command| command.exit_code), Some(4));
-    // The terminal status does not inherit the results.
+    // The terminal status does not repeat the last results of the health check and the general check.
     world.exited(&container, 0);
     let latest = world.latest("t");
     assert_eq!(latest.healthy, None);
@@ -387,7 +387,7 @@ fn completion_time_counts_from_the_start_also_after_a_restart() {
     assert!(!world.transcript().contains("signal"));
     world.pass(0.1);
     let transcript = world.transcript();
-    // An expired task gets no grace period.
+    // A task that exceeds its `max_completion_time` is killed without a grace period.
     assert!(transcript.contains("signal 15") && transcript.contains("destroy"), "{transcript}");
 }
 

@@ -64,7 +64,7 @@ fn repeated_launch_stays_rejected() {
     assert_eq!(world.latest("u").message(), SHORTAGE);
 }
 
-/// The shell detects a full disk anew after a restart; the core does not checkpoint that state.
+/// The I/O shell detects a full disk anew after a restart; the core does not checkpoint that state.
 #[test]
 fn restart_forgets_shortage() {
     let mut world = World::registered();

@@ -16,7 +16,8 @@ struct Story {
     wait_status: i32,
 }
 
-/// State, source, reason, message and (exit code, signal, oom) of a terminal status.
+/// Ends a task as `story` describes, and checks its terminal status. `expected` holds the state, source, reason,
+/// message and `[exit code, signal, oom]`, where -1 means unset.
 fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
@@ -126,7 +127,7 @@ fn task_fails_after_max_completion_time() {
     world.pass(4.9);
     world.transcript();
     world.pass(0.1);
-    // An expired task gets no grace period.
+    // A task that exceeds its `max_completion_time` is killed without a grace period.
     assert_eq!(
         world.transcript(),
         "persist t KILLING [STARTING RUNNING]\nsignal 15 after 4\ndestroy after 4"
@@ -137,7 +138,8 @@ fn task_fails_after_max_completion_time() {
     assert_eq!(status.reason(), Reason::MaxCompletionTimeReached);
 }
 
-/// Mesos' command executor behaves the same way.
+/// As in Mesos' command executor, a `max_completion_time` of zero means no limit, and an expired limit causes no
+/// TASK_KILLING.
 #[test]
 fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     let mut world = World::registered();
@@ -165,7 +167,8 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     );
 }
 
-/// The completion time expires during another kill, which takes precedence.
+/// `max_completion_time` expires while the task is already being killed. The grace period of that earlier kill still
+/// applies.
 #[test]
 fn earlier_kill_keeps_its_grace_period() {
     let mut world = World::registered();

@@ -148,7 +148,8 @@ fn framework_shutdown_leaves_no_records() {
     assert_eq!(world.sent(), [] as [&str; 0]);
 }
 
-/// The master offers the resources again after this report.
+/// The agent tells the master when all tasks of a removed framework have ended. The master then offers their resources
+/// again.
 #[test]
 fn reports_framework_ended_after_its_last_task() {
     let mut world = World::registered();
@@ -228,7 +229,7 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
         world.transcript().contains("destroy"),
         "the container is an orphan and must be destroyed"
     );
-    // The agent registers when the orphans are gone.
+    // The agent registers only after the orphaned container has been destroyed.
     world.handle(Input::LinkUp { link: LINK });
     assert_eq!(world.transcript(), "");
     world.destroyed(&container);
@@ -260,7 +261,8 @@ fn agent_killed_while_ending_tasks_recovers_them() {
     assert_eq!(world.records.identity, None);
 }
 
-/// The master may come back while the last tasks end.
+/// The agent is asked to leave while it is disconnected. It reconnects before its last task has ended, and unregisters
+/// then.
 #[test]
 fn disconnected_agent_still_leaves() {
     let mut world = World::registered();

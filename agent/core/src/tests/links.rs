@@ -1,4 +1,4 @@
-//! Registration, fencing and silence.
+//! Tests of the link to the master: registration, rejection of stale terms, and timeouts.
 
 use mezzo_proto::internal::v1::{
     LaunchPosition, ListTasks, Ping, Refused, Registered, RunTask, agent_to_master, master_to_agent,

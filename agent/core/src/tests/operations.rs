@@ -121,7 +121,7 @@ impl World {
         }));
     }
 
-    /// Returns a world with the volume `v`.
+    /// Reserves disk space, creates the volume `v`, and acknowledges both operations.
     fn with_volume(&mut self) {
         self.apply(1, reserve("disk:300"));
         self.apply(2, create("v"));
@@ -252,7 +252,7 @@ fn restart_recovers_total_and_resends_updates() {
     assert_eq!(register.operations.len(), 1);
     assert_eq!(register.operations[0].operation_uuid, uuid(3).as_bytes().to_vec());
     assert!(world.transcript().contains("send OPERATION_FINISHED"));
-    // A reboot makes no difference.
+    // The total resources and the unacknowledged operation also survive a reboot.
     let mut rebooted = with_disk();
     rebooted.boot_id = "boot-2".into();
     world.restart(rebooted, &[]);
@@ -270,7 +270,8 @@ fn restart_completes_interrupted_volume_removal() {
         world.transcript().contains("remove volumes"),
         "the removal must be repeated while the operation is unacknowledged"
     );
-    // The removal waits for a sync, because the previous run may have died before its own sync.
+    // After a restart the agent syncs its records before it removes the volume, because the previous agent process may
+    // have died before its own sync.
     world.restart(with_disk(), &[]);
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");

@@ -33,7 +33,7 @@ struct Scenario {
     /// Ids of all tasks that were launched.
     names: Vec<String>,
     executors: ExecutorModel,
-    /// Per task: uuids in the order of their first arrival, and the states.
+    /// The uuid and state of each status update that the framework received, by task, in the order of first arrival.
     received: BTreeMap<String, Vec<(Vec<u8>, mezzo_proto::v1::TaskState)>>,
     to_acknowledge: Vec<(String, Vec<u8>)>,
 }
@@ -234,7 +234,8 @@ impl Scenario {
             .iter()
             .map(|(id, host)| {
                 let found = match host {
-                    // A launch continues only if it has reached the launcher.
+                    // A launch survives the agent's crash only if it had reached the launcher. The last character of
+                    // the container id decides that pseudo-randomly.
                     Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         Observed::Launching
                     }

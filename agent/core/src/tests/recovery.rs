@@ -270,7 +270,8 @@ fn port_may_change_with_any_port() {
     assert_eq!((info.port(), info.id.is_some()), (40_000, true));
 }
 
-/// No task survives the reboot anyway.
+/// An incompatible configuration is accepted after a reboot, because no task has survived. The host joins as a new
+/// agent.
 #[test]
 fn reconfigured_agent_gets_new_id_after_reboot() {
     let mut world = World::registered();

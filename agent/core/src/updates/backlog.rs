@@ -88,13 +88,14 @@ impl Updates {
         ))
     }
 
-    /// Returns the updates that have no record of their own.
+    /// Returns the task's unacknowledged updates that are stored inside the task record, not in separate records.
     pub(crate) fn for_task_record(&self, key: &TaskKey) -> Vec<v1::TaskStatus> {
         let inline = self.streams.pending(key).filter(|update| update.body.number.is_none());
         inline.map(|update| (*update.body.status).clone()).collect()
     }
 
-    /// Queues an update that becomes durable at `after`. Returns its own record, or `None` if it belongs in the task record.
+    /// Queues an update, to be sent once the checkpoint write at position `after` is durable. Returns the change that
+    /// stores the update in a separate record, or `None` if the update belongs in the task record.
     pub(super) fn push(
         &mut self,
         now: Now,
@@ -131,7 +132,8 @@ impl Updates {
         }
     }
 
-    /// Returns `false` if the update has no valid uuid, is a duplicate, or follows a terminal update.
+    /// Queues a status update for sending. Returns `false` if the update has no valid uuid, is a duplicate, or follows
+    /// a terminal update.
     fn enqueue(
         &mut self,
         now: Now,
@@ -174,7 +176,8 @@ impl Updates {
         invalid
     }
 
-    /// Removes the update in flight, and adds the deletion of its own record to `changes`. Returns `None` for a wrong uuid.
+    /// Removes the task's oldest update, which the framework has acknowledged. If that update has a separate checkpoint
+    /// record, adds the record's deletion to `changes`. Returns `None` for a wrong uuid.
     pub(super) fn acknowledge(
         &mut self,
         now: Now,
@@ -192,7 +195,7 @@ impl Updates {
         Some(outcome)
     }
 
-    /// Discards the updates of a task. Returns the deletions of their own records.
+    /// Discards the updates of a task. Returns the changes that delete their separate checkpoint records, if any.
     pub(crate) fn discard(&mut self, key: &TaskKey) -> Vec<Change> {
         let mut bytes = 0;
         let mut changes = Vec::new();

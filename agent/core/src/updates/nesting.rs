@@ -2,8 +2,9 @@
 
 use mezzo_proto::v1;
 
-/// Maximum number of parents of a container id. A status travels inside deeper messages than the executor's call, and their
-/// receivers limit the depth too. Mesos nests containers one or two levels deep.
+/// Maximum number of parents of a container id. Receivers limit the nesting depth of protobuf messages. The agent
+/// forwards a status more deeply nested than the executor sent it, so a status that the agent could decode might be too
+/// deep for the master. Mesos nests containers only one or two levels deep.
 const PARENTS_MAX: usize = 8;
 
 /// Removes the parents of the container id beyond [`PARENTS_MAX`]. No other part of a status can nest without limit.

@@ -19,7 +19,7 @@ impl Executor {
         self.tasks.keys().map(|id| (key.0.clone(), id.clone()))
     }
 
-    /// Returns the tasks of every queued batch that contains a matching task.
+    /// Returns the queued tasks that `matches` accepts, together with the other tasks of their task groups.
     pub(crate) fn queued_with(
         &self,
         key: &ExecutorKey,

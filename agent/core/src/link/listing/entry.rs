@@ -106,8 +106,8 @@ fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo 
     }
 }
 
-/// Returns the entry of an operation. It can be shortened, because the master already has the request and gets the full
-/// status with the next update.
+/// Returns an operation's entry in a registration. Below `Detail::Full` the entry has only the ids and the state. That
+/// is enough, because the master already has the request and gets the full status with the next update.
 fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperation {
     if detail == Detail::Full {
         return operation.clone();
@@ -125,7 +125,8 @@ fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperatio
     }
 }
 
-/// Returns the resources of a shortened entry. Merging also removes empty resources, whose names can have any length.
+/// Returns the resources for an entry at `Detail::Brief` or `Detail::Minimal`. Resources of the same kind are added up.
+/// That also removes empty resources, whose names could be arbitrarily long.
 fn listed_resources(resources: &[v1::Resource], detail: Detail) -> Vec<v1::Resource> {
     let mut resources = merged_resources(resources);
     if detail == Detail::Minimal {

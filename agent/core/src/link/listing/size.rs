@@ -6,11 +6,13 @@ use prost::{Message, encoding};
 
 /// Ratio of the master's limits on a message: 256 MiB in memory after decoding, to 64 MiB on the wire.
 const DECODED_BYTES_PER_BYTE: usize = 4;
-/// The master's limit on the port ranges of executors and unknown tasks. The agent cannot tell which tasks the master knows.
+/// Maximum number of resource ranges, such as port ranges, that the master accepts in a registration. The master counts
+/// only executors and the tasks that it does not know. The agent cannot tell which tasks those are, so it counts all
+/// tasks.
 const RANGES_MAX: usize = 5000;
-/// The master's limit on the number of unknown frameworks.
+/// Maximum number of frameworks in a registration that the master does not already know.
 const FRAMEWORKS_MAX: usize = 1000;
-/// The master's limit on the roles of unknown frameworks.
+/// Maximum total number of roles of the frameworks in a registration that the master does not already know.
 const ROLES_MAX: usize = 20_000;
 /// The master's limit on a single FrameworkInfo.
 const FRAMEWORK_BYTES_MAX: usize = 4 << 20;
@@ -27,8 +29,9 @@ pub(super) struct Size {
 }
 
 impl Size {
-    /// Measures lists whose resources have `ranges` ranges. Returns `None` if their encoding exceeds `bytes_max`, or if the
-    /// master would reject them regardless of other entries.
+    /// Measures the lists of a registration. `ranges` is the number of ranges, such as port ranges, in their resources.
+    /// Returns `None` if the encoded lists exceed `bytes_max`, contain an oversized `FrameworkInfo`, or fail the
+    /// master's checks for decoding.
     pub(super) fn of(lists: &Register, ranges: usize, bytes_max: usize) -> Option<Self> {
         if lists.encoded_len() > bytes_max
             || lists.frameworks.iter().any(|info| info.encoded_len() > FRAMEWORK_BYTES_MAX)
@@ -49,7 +52,8 @@ impl Size {
         })
     }
 
-    /// Returns the largest fraction of any limit that this size takes.
+    /// Divides each quantity (bytes, ranges, frameworks, roles) by its limit, and returns the largest ratio. A result
+    /// above 1 means that a limit is exceeded.
     pub(super) fn dominant_share(self, bytes_max: usize) -> f64 {
         let shares = [
             (self.bytes, bytes_max),

@@ -10,8 +10,9 @@ use crate::identity::{Identity, Startup};
 use crate::output::Output;
 
 impl Operations {
-    /// Syncs and publishes the recovered total. The previous run may have been killed before its records reached the disk, and
-    /// the agent must not act on records that a power loss can undo.
+    /// Syncs the agent's recovered total resources to disk, and passes them to the API's view. The previous agent
+    /// process may have been killed before its own sync, and the agent must not act on records that a power loss can
+    /// undo.
     pub(crate) fn recover_total(&self, has_records: bool, output: &mut Output) {
         if has_records || !self.total_if_changed().is_empty() {
             output.persist_synced(vec![self.resources_record()]);
@@ -50,7 +51,8 @@ impl Operations {
         errors
     }
 
-    /// Removes destroyed volumes again: the agent may have stopped before it moved their data away.
+    /// Repeats the removal of the directories of destroyed volumes, because the agent may have stopped before it moved
+    /// them away. Skips volumes that have been created again since.
     fn repeat_removal(&self, destroyed: &Resources, output: &mut Output) {
         let is_recreated =
             |volume: &Resource| self.total.iter().any(|current| same_directory(current, volume));

@@ -22,7 +22,8 @@ pub(crate) enum KillCause {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    /// Time of the first kill request. If the request was made before the agent restarted, its monotonic part is zero.
+    /// Time of the first kill request. If the request was made before the agent restarted, only the wall-clock time is
+    /// known and `mono_ns` is zero.
     pub(super) requested: Now,
     pub(super) grace: Duration,
     /// The grace period that overrides the task's kill policy in the executor's KILL event.

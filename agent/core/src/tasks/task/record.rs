@@ -20,7 +20,8 @@ use crate::time::{elapsed_since, nanos};
 const GRACE_UNSET: i64 = -1;
 
 impl Task {
-    /// Returns the task's record, without its framework and its updates. Adds a large description to `changes` if needed.
+    /// Returns the task's checkpoint record, without its framework and its updates. A large `TaskInfo` is stored in a
+    /// separate record, which is added to `changes` unless it exists already.
     pub(crate) fn record(
         &self,
         key: &TaskKey,

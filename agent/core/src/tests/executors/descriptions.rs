@@ -26,7 +26,7 @@ fn start(info: &v1::TaskInfo, owner: v1::FrameworkInfo) -> (World, ContainerId) 
     (world, container)
 }
 
-/// Returns the kinds of the views that show the large labels.
+/// Returns which of "framework", "task" and "executor" were published to the API's view with the large labels.
 fn views_with_labels(world: &World) -> Vec<&'static str> {
     let views = world.effects.iter().filter_map(|effect| match effect {
         Effect::View(ViewChange::Framework(_, info)) => Some(("framework", &info.labels)),
@@ -99,7 +99,8 @@ fn recovers_inline_description_of_previous_release() {
     }
 }
 
-/// This also covers a downgrade, because the previous release reads only the summary.
+/// A task whose full `TaskInfo` record is lost continues with the summary in its task record. This also covers a
+/// downgrade, because the previous release reads only the summary.
 #[test]
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());
@@ -116,7 +117,8 @@ fn task_runs_on_with_summary_if_description_is_lost() {
 
 #[test]
 fn recovery_deletes_stale_descriptions() {
-    // While the agent was downgraded, another task reused the task id.
+    // Simulate a downgrade during which another task reused the task id: the separate `TaskInfo` record of the first
+    // task remains, but the task record no longer refers to it.
     let (mut world, container) = start(&large_task(), framework(&[]));
     world.records.tasks.values_mut().for_each(|record| record.summarized = false);
     world.restart(config(), &[(&container, RUNS)]);

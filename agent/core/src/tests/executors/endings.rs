@@ -146,11 +146,12 @@ fn framework_removal_and_departure_shut_executors_down() {
 #[test]
 fn drops_task_when_master_disagrees_about_executor() {
     let mut world = World::registered();
-    // The master expects an executor that does not exist.
+    // The master sends a task for an executor that it believes to be running, but the agent has no such executor.
     world.run_next("t");
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
     assert_eq!(world.exits(), [] as [i32; 0]);
-    // The master expects no executor, so the running executor is shut down.
+    // The master asks for a new executor (task `v`) while an executor with that id is running. The agent shuts the
+    // running executor down.
     let container = world.run_first("u");
     world.started(&container);
     world.subscribe(STREAM);

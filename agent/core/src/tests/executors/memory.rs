@@ -1,4 +1,4 @@
-//! Frameworks that make the agent keep large tasks.
+//! Tests of the agent's memory limits, against frameworks that launch very large or very many tasks.
 
 use mezzo_proto::internal::v1::{AgentTask, Register, UpdateFramework};
 

@@ -21,7 +21,7 @@ pub(super) struct FakeExecutor {
     stream: Option<ExecutorStreamId>,
     /// Live tasks, and whether the executor has reported each as running.
     tasks: BTreeMap<String, bool>,
-    /// Received tasks without an acknowledged update.
+    /// Tasks that the executor has received, but for which the agent has not acknowledged any status update yet.
     unacknowledged: BTreeSet<String>,
     updates: Vec<v1::TaskStatus>,
     to_kill: Vec<String>,
@@ -31,7 +31,7 @@ pub(super) struct FakeExecutor {
 #[derive(Debug, Default)]
 pub(super) struct ExecutorModel {
     pub(super) runs: BTreeMap<ContainerId, FakeExecutor>,
-    /// The master accounts for a running executor.
+    /// True if the modelled master believes that the executor is running.
     counted: bool,
     /// Unconfirmed container resizes.
     grants: Vec<(ContainerId, u64)>,
@@ -211,7 +211,7 @@ impl Scenario {
         self.world.handle(Input::ExecutorCall { request, stream: None, container: None, call });
     }
 
-    /// Confirms a container resize.
+    /// Completes the oldest pending container resize. One in twenty resizes fails.
     pub(super) fn confirm(&mut self) {
         if self.executors.grants.is_empty() {
             return;
