@@ -25,7 +25,8 @@ pub(crate) async fn run<T: Send + 'static>(
     run_limited(future, || async {}).await
 }
 
-/// Like [`run`], but holds a permit from `acquire` whenever the future has a thread.
+/// Runs `future` on blocking threads like [`run`], with limited concurrency. Each poll of the future first waits for a
+/// permit from `acquire`. The permit is released while the future is pending.
 pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
     future: impl Future<Output = T> + Send + 'static,
     acquire: impl Fn() -> P,

@@ -42,7 +42,8 @@ pub struct ContainerizerConfig {
     pub sandboxes: SandboxOptions,
     /// `host:port` of the agent's API, passed to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
-    /// Socket that reserves the port of that API. The launcher holds it while the agent is down.
+    /// Socket that reserves the port of the agent's API. The launcher keeps the socket open while the agent is down, so
+    /// that no other process takes the port.
     pub port_reservation: Option<Arc<OwnedFd>>,
     /// Variables that every task gets unless it sets them itself.
     pub task_environment: Vec<(String, String)>,

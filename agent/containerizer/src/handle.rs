@@ -298,7 +298,8 @@ impl Containerizer {
         features
     }
 
-    /// Waits until eBPF accounting is open. Returns the reason if port enforcement is required but unavailable.
+    /// Returns the reason why eBPF cannot restrict the ports that tasks bind, if the agent is configured to enforce
+    /// that restriction. Otherwise returns `None`. Waits until the initialization of eBPF accounting has finished.
     pub async fn unguarded(&self) -> Option<String> {
         let plan = self.shared.isolators.prepare(&Demand::default());
         let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
@@ -340,8 +341,8 @@ impl Containerizer {
         &self.shared.config.work_dir
     }
 
-    /// Stops supervision; containers and the launcher keep running. The cgroup root is unlocked when the last clone is
-    /// dropped.
+    /// Stops supervising the containers. The containers and the launcher keep running. The agent's root cgroup stays
+    /// locked until the last clone of this `Containerizer` is dropped.
     pub async fn stop(&self) {
         self.shared.sandboxes.stop();
         self.shared.accounts.stop();

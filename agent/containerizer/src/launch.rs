@@ -52,8 +52,8 @@ const LAUNCHES_AT_ONCE: usize = 8;
 #[derive(Debug)]
 pub(crate) struct LaunchLimits {
     total: Semaphore,
-    /// Limits how many launches of each framework queue for `total`, so that a thousand launches of one framework do
-    /// not delay other frameworks.
+    /// Limits how many launches of each framework may hold or wait for a permit of the `total` semaphore. Otherwise a
+    /// thousand launches of one framework would delay all other frameworks.
     per_framework: FrameworkPermits,
     fetches: FetchSlots,
 }

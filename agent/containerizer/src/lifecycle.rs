@@ -109,7 +109,8 @@ impl ContainerTask {
     async fn handle(&mut self, message: Message) {
         use State::{Requested, Running};
         match (message, self.state) {
-            // An earlier launcher died while this launch was being prepared.
+            // Ignore the loss of a launcher if the connection that carried this container's launch request is still
+            // open. The message is then about an earlier launcher, which died while the launch was being prepared.
             (Message::LauncherLost, _)
                 if self.launcher.upgrade().is_some_and(|own| own.is_connected()) => {}
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),

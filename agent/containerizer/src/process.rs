@@ -55,8 +55,8 @@ impl Process {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             name.trim_end() == INIT_NAME
         });
-        // Take the oldest process with init's name. A task cannot rename the real init, and any process of the task
-        // that uses the same name starts later.
+        // Take the oldest process named `mezzo-init`. A task can give its own processes that name, but they all start
+        // later than the real init. A task cannot rename the real init.
         inits
             .filter_map(|pid| {
                 let start_time_ticks = mezzo_agent_sys::start_time(pid).ok()?;

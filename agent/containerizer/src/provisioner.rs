@@ -150,7 +150,7 @@ impl Provisioner {
         Some(WritableLayer { path, is_privileged })
     }
 
-    /// Returns whether [`release`](Self::release) has anything to do.
+    /// Returns whether the container may have images or a directory that [`release`](Self::release) must clean up.
     pub(crate) fn knows(&self, id: &ContainerId) -> bool {
         self.containers().contains(id)
     }
@@ -172,8 +172,9 @@ impl Provisioner {
         }
     }
 
-    /// Keeps the leases of the `live` containers, and drops all other leases. Returns the other containers that still
-    /// have a directory; [`release`](Self::release) them.
+    /// Recovers after a restart of the agent: only the images of the `live` containers stay protected from garbage
+    /// collection. Returns the containers that are not live but still have a directory. The caller must
+    /// [`release`](Self::release) those containers.
     pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Result<Vec<ContainerId>, StoreError> {
         let holders = self.images.recover(live)?.into_keys();
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();

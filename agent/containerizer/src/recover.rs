@@ -75,7 +75,8 @@ pub(crate) async fn recover(
     }
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
-    // If an exit status is missing, eBPF may have recorded it. Only in that case is accounting opened during recovery.
+    // If an exit status is missing, eBPF may have recorded it. Only in that case is eBPF accounting initialized during
+    // recovery.
     if all
         .iter()
         .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
@@ -116,7 +117,8 @@ fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError
     let mut lost = 0;
     loop {
         match shared.link.client().map_err(StartError::Launcher)?.list() {
-            // The launcher died. Retry with a new launcher, whose empty list is correct: it is the parent of no container.
+            // The launcher died during the call, so retry with a new launcher. The new launcher lists no containers,
+            // which is correct because it has no children.
             Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
             listed => return listed.map_err(StartError::List),
         }
@@ -180,7 +182,8 @@ fn observe_without_launcher(
     record: Option<&ContainerRecord>,
     cgroup: Option<&ContainerCgroup>,
 ) -> io::Result<Observed> {
-    // A launcher may have started the process and died before it reported the pid.
+    // Take the process from the container's record. If the record has no pid, search the cgroup: a launcher may have
+    // started the process and died before it reported the pid.
     let process = record
         .filter(|record| record.pid > 0)
         .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })

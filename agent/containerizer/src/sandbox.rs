@@ -190,9 +190,9 @@ impl Sandbox {
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
-    /// Lets all users of an image read the sandbox, because many entrypoints start as root and then change their user.
-    /// The container reaches the sandbox through a mount. Users of the host are kept out by the permissions of the
-    /// parent directory.
+    /// Makes the sandbox readable for every user inside a container with an image, because many entrypoints start as
+    /// root and then switch to another user. The parent directory gets mode 0700, which keeps the host's users out. The
+    /// container is not affected by that mode, because it reaches the sandbox through a mount.
     pub(crate) fn open_to_container(&self) -> Result<(), SandboxError> {
         let runs = self.path.parent().unwrap_or(&self.path);
         fs::set_permissions(runs, Permissions::from_mode(0o700))

@@ -43,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) containers: Containers,
     pub(crate) cgroups: Cgroups,
     pub(crate) accounts: Accounts,
-    /// Containers that recovery found. They are kept here until eBPF accounting is opened and takes them over.
+    /// Containers that recovery found. They are kept here until eBPF accounting is initialized and takes them over.
     pub(crate) recovered_accounts: Mutex<Vec<(Holder, ContainerCgroup, Grant)>>,
     pub(crate) device_guard: OnceLock<DeviceGuard>,
     pub(crate) isolators: Isolators,
@@ -87,7 +87,8 @@ impl Shared {
             fs::create_dir_all(dir)
                 .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
         }
-        // A directory that is created later could not be hidden from running containers.
+        // Create the top directories of sandboxes and volumes now. A container's launch hides them with mounts, which
+        // is possible only for directories that already exist.
         let is_confined = isolators.names().contains(&"confinement");
         let volumes = config.volume_roots.iter().filter_map(VolumeRoot::managed_directory);
         for path in volumes.chain([config.work_dir.join(SANDBOXES).as_path()]) {

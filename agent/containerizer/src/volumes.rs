@@ -7,8 +7,8 @@
 //! | MOUNT | the root itself |
 //!
 //! As in Mesos, a `/` in a role becomes a space, which no role contains. A destroyed volume is moved atomically to
-//! `volumes/.removed` on its disk and deleted in the background; after a crash, the next agent finishes the deletion.
-//! Nothing else ever deletes a volume's data.
+//! `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted agent finishes the
+//! deletion. Nothing else ever deletes a volume's data.
 //!
 //! - `link`: a task's volumes in its sandbox;
 //! - `named`, `host_paths`: volumes that are not resources;

@@ -69,7 +69,8 @@ impl<'o> Command<'o> {
         let command = shared.cast::<Command<'_>>();
         syscall::new_session();
         syscall::unblock_all_signals();
-        // SAFETY: see `spawn`.
+        // SAFETY: `shared` points to the `Command` of `spawn`, whose thread is suspended until this child calls exec or
+        // exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
         unsafe {
             (*command).output.redirect();
             let errno = execute((*command).argv, (*command).environment);

@@ -55,7 +55,7 @@ const EXIT_NOT_EXECUTED: i32 = 127;
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::forbid_tracing();
-    // SAFETY: the layout above is fixed by the kernel's ABI.
+    // SAFETY: the kernel's ABI guarantees that the initial stack holds argc, argv, 0, envp, 0, in this order.
     let (argc, argv, environment) = unsafe {
         let argc = *stack;
         let argv = stack.add(1).cast::<*const u8>();
@@ -115,7 +115,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
-    // Set when SIGTERM arrives, to the most recently allocated pid at that time.
+    // Becomes `Some` when SIGTERM arrives, with the most recently allocated pid at that time. Processes with a higher
+    // pid started after the signal was forwarded, so they have not received it.
     let mut asked = None;
     let mut ending = None;
     loop {

@@ -17,8 +17,8 @@ pub fn last_id() -> Option<i32> {
     number(text.trim_ascii_end().rsplit(|&byte| byte == b' ').next()?)
 }
 
-/// Signals all other processes in this pid namespace. Skips members of `group` with a pid up to `last`, which have
-/// already received the signal.
+/// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
+/// `group` whose pid is at most `last`, because they got the signal when it was sent to the group.
 pub fn signal_others(group: i32, last: i32, signal: i32) {
     let directory = syscall::open(c"/proc");
     if directory < 0 {

@@ -33,7 +33,7 @@ pub const STATUS_FD: i32 = 4;
 /// Size of a [`Record`] on the pipe: `[kind, step, index, 0]`, then the errno, little endian.
 pub const RECORD_SIZE: usize = 8;
 
-/// The command has been executed.
+/// The command has started: its exec succeeded.
 pub const KIND_STARTED: u8 = 1;
 
 /// A launch step failed.

@@ -331,7 +331,7 @@ pub fn reap() -> Option<(i32, i32)> {
     (pid > 0).then_some((pid as i32, status))
 }
 
-/// Returns only on failure, with the errno.
+/// Replaces this process with the program at `path`. Returns only on failure, with the errno.
 ///
 /// # Safety
 /// `path` is a C string; the arrays hold C strings and end with a null pointer.

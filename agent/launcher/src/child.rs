@@ -94,8 +94,8 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
     join(&files.cgroup_procs)?;
-    // Must precede `unshare`, which moves the working directory into the new mount namespace. The descriptor itself
-    // refers to the host's mount.
+    // Enter the sandbox before `unshare`, which carries the working directory over into the new mount namespace.
+    // Afterwards it would be too late, because the descriptor refers to the mount in the host's namespace.
     fchdir(&files.directory).map_err(at(Step::Directory))?;
     if spec.mount_namespace {
         unshare(CloneFlags::CLONE_NEWNS).map_err(at(Step::Mounts))?;
@@ -193,15 +193,17 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     }
 }
 
-/// Sets up and executes the command inside the target's namespaces.
+/// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the
+/// container's namespaces.
 fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let prepared = || {
         limit(child_context)?;
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
-        // On the host, enter the directory as root, because the user may lack access to its parents. In an image that
-        // is unsafe, because the task controls the path.
+        // Without a user namespace, enter the sandbox while still root, because the user may lack access to its parent
+        // directories. With a user namespace the container has an image, whose paths the task controls. Then enter the
+        // sandbox only after switching to the user.
         if !plan.user_namespace {
             enter_sandbox()?;
         }

@@ -80,8 +80,9 @@ impl ConfinementPlan {
         self.cover()
     }
 
-    /// Mounts a ramfs over all sandboxes, then restores the container's own sandbox. Hidden directories are covered
-    /// with bind mounts from the same ramfs, which is cheaper than creating more file systems.
+    /// Hides all sandboxes by mounting a ramfs over their top directory, then mounts the container's own sandbox at its
+    /// path again. The other directories to hide are covered with bind mounts from the same ramfs, which is cheaper
+    /// than creating more file systems.
     fn cover(&self) -> io::Result<()> {
         let own = copy_directory(c".")?;
         let volumes = self.volumes.iter().map(|path| copy_directory(path));
@@ -100,7 +101,8 @@ impl ConfinementPlan {
         forbid(&self.sandbox, Forbidden::Privileges)?;
         chdir(self.sandbox.as_c_str())?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
-            // The bind mount inherits the write restrictions of its source.
+            // Cover the path with a directory of the ramfs. The bind mount is read-only, because the ramfs mount is
+            // read-only.
             let covered = match mount(
                 Some(cover.as_deref().unwrap_or(&empty)),
                 path.as_c_str(),

@@ -23,7 +23,7 @@ pub struct Container {
 pub enum ContainerState {
     /// The process exists, the command has not been executed yet.
     Launching,
-    /// The command has been executed.
+    /// The command has started and is running.
     Running,
     /// The command was never executed; the process is gone.
     Failed(Failure),
@@ -48,7 +48,7 @@ impl ContainerState {
 /// `LaunchFailed`. Missed events are not replayed; list the containers instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The command has been executed.
+    /// The command has started: its exec succeeded.
     Started { container: String, pid: i32, start_time_ticks: u64 },
     /// The command was not executed; no process is left.
     LaunchFailed { container: String, failure: Failure },

@@ -12,8 +12,8 @@ use crate::wire::EnterCall;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
-    /// User id on the host, like the group ids below. Host ids are stored so that an older launcher that ignores
-    /// `user_namespace` grants no additional privileges.
+    /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
+    /// An older launcher ignores `user_namespace`, and would treat the container's id 0 as the host's root.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]

@@ -34,7 +34,8 @@ pub(crate) struct Credentials<'a> {
 }
 
 impl Credentials<'_> {
-    /// The order matters: each step gives up a privilege that the step before it needs.
+    /// Applies the limits, restrictions and user and group ids to this process. The order of the steps matters, because
+    /// later steps give up privileges that earlier steps need.
     pub fn apply(&self) -> Result<(), Failure> {
         let at = |step| move |errno| Failure::new(step, errno);
         let at_io = |step| move |error| Failure::new(step, errno_of(&error));

@@ -67,7 +67,7 @@ pub enum ServeError {
 pub struct ResumeConfig {
     /// Path of the listening socket.
     pub socket: PathBuf,
-    /// Number of the memfd that holds the state.
+    /// Descriptor number of the inherited memfd in which the previous binary saved the launcher's state.
     pub state: RawFd,
     /// Reason for the rollback, if the new binary rejected the state and executed the old binary again.
     pub refused: Option<String>,
@@ -146,7 +146,8 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
             server.resumed(requester, config.refused).map_err(ServeError::Events)?;
             server.run().map_err(ServeError::Events)
         }
-        // This is already a rollback; another rollback would loop.
+        // This binary was started by a rollback and cannot restore the state either. Give up, because rolling back
+        // again would loop forever.
         Err(reason) if config.refused.is_some() => {
             let source = io::Error::other(reason);
             Err(ServeError::Resume {
@@ -177,8 +178,9 @@ fn name_process() -> io::Result<()> {
     Ok(set_name(c"mezzo-launcher")?)
 }
 
-/// Makes the process non-dumpable. Its memory, which children share until exec, holds the environments of all
-/// containers. Not even root in a container may trace a child that enters the container.
+/// Makes this process non-dumpable, so that tasks cannot trace it or its forked children, even as root in a container.
+/// The launcher's memory holds the environments of all containers. A child that enters a container has a copy of that
+/// memory until it calls exec.
 fn hide_memory() -> io::Result<()> {
     Ok(set_dumpable(false)?)
 }

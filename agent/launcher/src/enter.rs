@@ -46,8 +46,9 @@ pub struct Enter<'a> {
 /// User, capabilities and seccomp filter of a command that enters a container.
 #[derive(Clone, Debug)]
 pub enum RunAs {
-    /// Uses the settings and environment of this container's launch; variables of [`Enter`] take precedence. Refused
-    /// with `Unknown` if the launcher does not remember the launch, for example because another launcher performed it.
+    /// Runs the command with the user, restrictions and environment that the container with this id was launched with.
+    /// The variables in [`Enter`] take precedence. The request is refused with `Unknown` if the launcher has not stored
+    /// those settings, for example because an earlier launcher started the container.
     Container(String),
     /// Uses these user and group ids of the host. If they are mapped into a user namespace, the command enters the
     /// container's user namespace.
@@ -77,7 +78,7 @@ pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
 /// supervisor was killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckReport {
-    /// The command was executed.
+    /// The command has started: its exec succeeded.
     Started,
     /// The command could not be executed.
     Failed(Failure),
@@ -154,7 +155,8 @@ pub(crate) struct EnterPlan {
     pub rlimits: Vec<ResourceLimit>,
     pub ambient_capabilities: u64,
     pub directory: CString,
-    /// Replaces `directory` after the output file has been opened; may be empty.
+    /// Directory that the process changes to after it has opened the output file in `directory`. If empty, the command
+    /// runs in `directory`.
     pub working_directory: CString,
     /// Name of the output file; may be empty.
     pub output: CString,
@@ -236,7 +238,7 @@ impl EnterPlan {
         }
     }
 
-    /// All descriptors that the child needs.
+    /// Returns the descriptors that must stay open in the forked child.
     pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let fixed = [&self.pidfd, &self.stdin, &self.report].into_iter();
         fixed.chain(&self.cgroup_procs).map(AsFd::as_fd).collect()

@@ -45,7 +45,7 @@ pub enum Step {
     SystemCalls = 18,
     /// Mounting the container's own `/dev/shm`.
     SharedMemory = 19,
-    /// Waiting for the agent's isolators.
+    /// Pausing before the exec, while the agent's isolators do their setup inside the container.
     Pause = 20,
     /// Mounting the layers of the image.
     Image = 21,
@@ -155,7 +155,8 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A record from a status pipe.
+/// A message on the status pipe, through which a container's first process tells the launcher the outcome of the
+/// launch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
     Started,

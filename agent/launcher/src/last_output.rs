@@ -9,8 +9,9 @@ use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 
 use nix::fcntl::OFlag;
 
-/// Descriptor numbers in `mezzo-init`, for stdout and for stderr: the pipe's read end and the log file. The numbers follow
-/// from the order in which init opens and closes descriptors, because the kernel assigns the lowest free number.
+/// Descriptor numbers inside `mezzo-init`, as pairs of a pipe's read end and its log file: first for stdout, then for
+/// stderr. The numbers depend on the order in which init opens and closes descriptors, because the kernel assigns the
+/// lowest free number.
 const DESCRIPTORS: [(i32, i32); 2] = [(3, 1), (6, 2)];
 
 /// Maximum pipe capacity. A privileged task that enlarges its pipe can lose the excess.

@@ -32,8 +32,8 @@ pub(crate) struct Plan {
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
-    /// Restrictions on the container's view of the host. Also `None` for a container with an image, which sees nothing
-    /// of the host.
+    /// Mounts that restrict the container's view of the host. `None` if the container is not confined, or if it has an
+    /// image and therefore sees nothing of the host.
     pub confinement: Option<ConfinementPlan>,
     /// The detached mount for `/dev`, which the launcher adds if the container needs it.
     pub devices: Option<OwnedFd>,

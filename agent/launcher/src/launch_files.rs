@@ -21,7 +21,8 @@ pub struct LaunchFiles<F> {
     pub exit_file: F,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<F>,
-    /// Destination of [`ProcessSpec::late_limit`], if that is not empty.
+    /// The cgroup file to which [`ProcessSpec::late_limit`] is written just before the command starts. Present only if
+    /// that value is not empty.
     pub late_limit: Option<F>,
     /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The process sends a byte when it has paused, and continues
     /// when it receives a byte. The launch fails if the other end is closed instead.

@@ -27,7 +27,8 @@ pub(crate) struct Overlays<'a> {
 }
 
 impl<'a> Overlays<'a> {
-    /// With a user namespace, the files of the layers get the same owners in the container as they have in the image.
+    /// Prepares to mount a container's overlays. With a `user_namespace` the layers are id-mapped, so that files have
+    /// the same owners in the container as in the image.
     pub fn new(user_namespace: Option<BorrowedFd<'a>>) -> Self {
         Overlays { user_namespace, store: None }
     }
@@ -59,7 +60,8 @@ impl<'a> Overlays<'a> {
                 let store = open_directory(path(&overlay.store))?;
                 let mapped = copy_mount(store.as_fd())?;
                 map_ids(mapped.as_fd(), namespace)?;
-                // Before Linux 6.15, layers must be on an attached mount.
+                // Attach the id-mapped mount over the image store. Before Linux 6.15, overlayfs rejects layers on a
+                // detached mount.
                 attach_mount_at(mapped.as_fd(), store.as_fd())?;
                 mapped
             }

@@ -96,7 +96,8 @@ impl<'a> NewRoot<'a> {
 
 /// Makes `root` the root directory and the working directory, and detaches the host's mounts.
 fn replace_root(root: &OwnedFd) -> io::Result<()> {
-    // Both branches stack the old root on the new root. pivot_root(2) visits every thread of the machine, so it is only the fallback.
+    // Both branches leave the old root mounted on top of the new root, where `umount2` detaches it. pivot_root(2) is
+    // only the fallback, because it is slow: it visits every thread of the machine.
     let copy = copy_mount(root.as_fd())?;
     if attach_beneath_root(copy.as_fd()).is_ok() {
         fchdir(copy)?;

@@ -19,7 +19,8 @@ pub const SECRETS: &str = ".secrets";
 /// to disk, and disappears with the mount namespace.
 pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    // Mount through a descriptor, because the user could replace the path.
+    // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a
+    // symbolic link.
     let below = directory()?;
     mount(
         Some("secrets"),

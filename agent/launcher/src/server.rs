@@ -110,7 +110,7 @@ pub(crate) struct Server {
     /// Status pipes by container, so that a pipe can be drained when its container is reaped.
     launching: BTreeMap<String, u64>,
     next_source: u64,
-    /// Socket that reserves the agent's port.
+    /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the agent is down.
     port: Option<OwnedFd>,
     table: Table,
     buffer: Vec<u8>,
@@ -172,7 +172,8 @@ impl Server {
     /// Serves until shutdown.
     pub fn run(&mut self) -> io::Result<()> {
         let result = self.event_loop();
-        // The lock is still held, so this cannot remove a successor's socket.
+        // Remove the socket while this launcher still holds the lock. No new launcher can have created a socket at this
+        // path yet.
         if let Err(error) = std::fs::remove_file(&self.endpoint.socket) {
             log_line(format_args!(
                 "cannot remove the launcher's socket {:?}: {error}",
@@ -364,7 +365,8 @@ impl Server {
                     Answer::from((RefusalCode::Running, message))
                 }
             },
-            // The request is empty or from a newer agent; `current` has translated all old types.
+            // The request is empty, or has a type that only a newer agent knows. Request types of older agents never
+            // get here, because `Call::current` has translated them.
             _ => Answer::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
     }
@@ -481,7 +483,8 @@ impl Server {
         let request = self.buffer.get(..self.asked).unwrap_or_default();
         if let Some(bounds) = bounds.filter(|_| is_inline(request)) {
             if !self.zygote.as_ref().is_some_and(|zygote| zygote.has(&bounds)) {
-                // If the zygote fails to start, the container applies the restrictions itself and reports the error.
+                // If the zygote fails to start, the launcher forks the container directly. That child then applies the
+                // capabilities and the seccomp filter itself, and reports any error.
                 self.zygote = Zygote::start(bounds, &self.child_context).ok();
             }
             let zygote = self.zygote.as_ref();
@@ -563,7 +566,8 @@ impl Server {
         self.after_send(token, flushed);
     }
 
-    /// Closes a lost connection. Otherwise polls for writability while packets are queued.
+    /// Handles the result of a send. After a failure, closes the connection. Otherwise makes epoll report writability
+    /// for as long as the connection has queued packets.
     fn after_send(&mut self, token: u64, sent: Result<(), Lost>) {
         if let Err(Lost(reason)) = sent {
             self.log_limited(format_args!("closed a connection: {reason}"));

@@ -29,7 +29,8 @@ pub fn parse_formats(line: &str) -> Option<RangeInclusive<u32>> {
     Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
-/// Fields that all formats share, which suffice for a rollback.
+/// The fields that the saved state has in every format version. They let a binary that cannot read the rest of the
+/// state roll back to the previous binary.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Envelope {
     #[prost(uint32, tag = "1")]
@@ -68,7 +69,7 @@ pub struct State {
     /// Sequence number of the upgrade request.
     #[prost(uint64, tag = "11")]
     pub sequence: u64,
-    /// Socket that reserves the agent's port.
+    /// Descriptor number of the socket that keeps the agent's API port reserved while the agent is down.
     #[prost(int32, optional, tag = "12")]
     pub port: Option<i32>,
 }
@@ -92,7 +93,7 @@ pub struct LiveContainer {
     /// The status pipe, if it is still open.
     #[prost(int32, optional, tag = "3")]
     pub status_pipe: Option<i32>,
-    /// A record in state `Failed`, if the pipe reported a failure.
+    /// The launch failure that the status pipe reported, if any, encoded as a [`Record`] in state `Failed`.
     #[prost(message, optional, tag = "4")]
     pub failure: Option<Record>,
     /// The user, restrictions and environment for commands that enter the container. Absent if the launcher did not keep

@@ -1,4 +1,5 @@
-//! The launcher's containers, from their launch until the agent forgets them.
+//! The launcher's table of containers. A container stays in the table from its launch until the agent sends a `Forget`
+//! request.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -18,9 +19,10 @@ const MAX_LIVE: usize = 16_384;
 /// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the status.
 pub const MAX_ENDED: usize = 4_096;
 
-/// Maximum total size of the stored command contexts (user, restrictions and environment). Frameworks choose the
-/// environments, and no task is charged for this memory. Beyond the limit, the agent must determine a container's
-/// context itself.
+/// Maximum total size in bytes of the stored [`CommandContext`]s, which hold the user, restrictions and environment for
+/// a container's checks. The limit is needed because frameworks choose the environments, and no task is charged for
+/// this memory. Beyond the limit, no context is stored for a new container, and the agent must supply those settings
+/// for each check.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
 
 /// State that only a live container has.
@@ -119,7 +121,8 @@ impl Table {
         })
     }
 
-    /// Applies a report from the status pipe. Returns the container if it has just started.
+    /// Updates a container's state with the launch outcome that its status pipe reported. Returns the container if its
+    /// command has just started.
     pub fn report(&mut self, id: &str, report: Report) -> Option<&Container> {
         let entry = self.entries.get_mut(id)?;
         let live = entry.live.as_mut()?;
@@ -132,7 +135,8 @@ impl Table {
                 live.failure = Some(failure);
                 None
             }
-            // Only the supervisor of a check sends this report, and it uses its own socket.
+            // Containers never send `Ended`. Only `mezzo-check`, which supervises a check's command, sends it, directly
+            // to the agent.
             Report::Ended(_) => None,
         }
     }
@@ -185,7 +189,8 @@ impl Table {
         Ok(())
     }
 
-    /// Returns the pid to signal. The pid cannot be reused before `reaped`.
+    /// Returns the pid of a live container's first process. The pid is safe to signal, because the kernel does not
+    /// reuse it before the launcher has reaped the process.
     pub fn live_pid(&self, id: &str) -> Result<i32, (RefusalCode, String)> {
         let entry = self.entries.get(id).ok_or_else(|| unknown(id))?;
         if entry.live.is_none() {

@@ -60,7 +60,7 @@ impl Launcher {
         if same(&program, &image).map_err(compare)? {
             return Ok(Upgrade::Current);
         }
-        // Running the new binary also proves that it can start on this machine.
+        // Ask the new binary which state formats it can read. This also proves that the binary can run on this machine.
         let mut ask = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         ask.arg("--formats").env_clear().stdin(Stdio::null());
         let said = ask.output().map_err(|source| UpgradeError::Run { path: path(), source })?;

@@ -40,7 +40,8 @@ pub enum Call {
     Shutdown(Empty),
     #[prost(message, tag = "8")]
     Hello(Empty),
-    /// Upgrades the launcher in place. The only descriptor is the new binary, which sends the reply.
+    /// Upgrades the launcher in place. The request carries one descriptor, the new launcher binary. The launcher
+    /// executes that binary, which then sends the reply.
     #[prost(message, tag = "9")]
     Upgrade(Empty),
     #[prost(message, tag = "10")]
@@ -51,7 +52,8 @@ pub enum Call {
     OldLaunchFiltered(ProcessSpec),
     #[prost(message, tag = "13")]
     OldEnterFiltered(EnterCall),
-    /// Starts a container. New kinds of containers need new [`Features`], not another request.
+    /// Starts a container. To support a new kind of container, add a flag to [`Features`] instead of a new request
+    /// type.
     #[prost(message, tag = "14")]
     Launch(ProcessSpec),
     /// Runs a command in a container that exists.
@@ -127,7 +129,7 @@ pub struct EnterCall {
     /// Enter the user namespace of the process, too. The ids of this message are those of the host.
     #[prost(bool, tag = "14")]
     pub user_namespace: bool,
-    /// Replaces `directory` as the working directory, unless it is empty.
+    /// Working directory of the command. If empty, the command runs in `directory`.
     #[prost(bytes = "vec", tag = "15")]
     pub working_directory: Vec<u8>,
     #[prost(message, repeated, tag = "16")]
@@ -215,7 +217,7 @@ pub enum RefusalCode {
     Unspecified = 0,
     /// The request is malformed or invalid.
     Invalid = 1,
-    /// A container of this id exists, live or not yet forgotten.
+    /// A container with this id exists: it is live, or it has ended and the agent has not sent `Forget` yet.
     Exists = 2,
     /// No container has this id.
     Unknown = 3,

@@ -157,8 +157,9 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut call) = request.call?.current() else { return None };
-    // The seccomp filter is inherited from the zygote. So is the bounding set, until the process enters a user
-    // namespace.
+    // Do not apply the seccomp filter and the capability bounding set again: this process has inherited both from the
+    // zygote. The exception is a container with a user namespace, because entering the namespace resets the bounding
+    // set.
     call.system_calls.clear();
     if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
         confinement.capabilities = ALL;

@@ -171,7 +171,8 @@ impl BpfMap {
         self.max_entries
     }
 
-    /// Returns the concatenated values of an entry, if the key exists.
+    /// Returns the value of `key`, or `None` if the key does not exist. For a per-CPU map, returns the values of all
+    /// CPUs, concatenated.
     pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.check(key, None)?;
         let mut value = vec![0u8; self.value_length * self.copies];

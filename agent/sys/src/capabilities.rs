@@ -67,7 +67,8 @@ pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Calls `change` with each half of this thread's sets and the matching half of `set`.
+/// Reads this thread's capability sets, lets `change` modify them, and writes them back. The kernel splits the sets
+/// into two 32-bit halves, so `change` is called twice, each time with the matching 32 bits of `set`.
 fn change_sets(set: u64, change: impl Fn(&mut Half, u32)) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
     let mut halves = [Half::default(); 2];

@@ -42,7 +42,7 @@ impl Keep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
     This,
-    /// The parent of this process.
+    /// The parent of the calling process (`CLONE_PARENT`), so the new process becomes the caller's sibling.
     Ours,
 }
 
@@ -72,7 +72,8 @@ pub(crate) fn check_threads() -> io::Result<()> {
     }
 }
 
-/// The caller has [checked](check_threads) that there is one thread.
+/// Forks like [`fork`], but does not count the threads. The caller must have [checked](check_threads) that this process
+/// has only one thread.
 pub(crate) fn copy_process(
     parent: Parent,
     namespaces: CloneFlags,

@@ -81,7 +81,8 @@ mod tests {
                 is_keeper(&stat).is_some()
             })
         };
-        // The keeper sets its name before it closes its descriptors.
+        // Wait until the `mezzo-memory` child has only one descriptor left. Finding it by name is not enough, because
+        // it sets its name before it closes its descriptors.
         let files = |keeper: &std::path::Path| {
             fs::read_dir(keeper.join("fd")).map_or(usize::MAX, |files| files.count())
         };

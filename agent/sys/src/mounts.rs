@@ -18,7 +18,7 @@ const FSCONFIG_CMD_CREATE: libc::c_uint = 6;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forbidden {
     Writing,
-    /// Setuid programs and device nodes (`nosuid`, `nodev`).
+    /// Forbids setuid programs and device nodes (`nosuid`, `nodev`).
     Privileges,
 }
 

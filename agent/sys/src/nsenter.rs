@@ -21,7 +21,7 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
 ///
 /// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
 pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
-    // Check before `setns` changes what /proc shows.
+    // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show this process.
     check_threads()?;
     // SAFETY: takes no pointers. This process has one thread (checked), as mount namespaces demand.
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {

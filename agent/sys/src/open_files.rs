@@ -1,4 +1,4 @@
-//! The limit of open files of a program that is about to be started.
+//! Sets the open file limit (`RLIMIT_NOFILE`) of a child process.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;

@@ -18,7 +18,7 @@ const _: () = assert!(
 /// A received packet.
 #[derive(Debug)]
 pub struct Packet {
-    /// Number of bytes received. Zero without descriptors means that the peer has closed.
+    /// Number of bytes received. If this is zero and no descriptors arrived, the peer has closed the connection.
     pub length: usize,
     /// The descriptors that came along, close-on-exec.
     pub descriptors: Vec<OwnedFd>,
@@ -121,7 +121,8 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     }
     let cut = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
-    // The control buffer has room for more than `MAX_DESCRIPTORS`.
+    // Check the count as well as `MSG_CTRUNC`: the control buffer has room for more than `MAX_DESCRIPTORS` descriptors,
+    // so the kernel does not flag every excess.
     let truncated = cut || descriptors.len() > MAX_DESCRIPTORS;
     Ok(Packet { length, descriptors, truncated })
 }

@@ -17,7 +17,7 @@ pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
         return Ok(false);
     }
     flags &= !protected;
-    // SAFETY: as above; the kernel reads one int.
+    // SAFETY: the descriptor is open, and the kernel reads one int.
     if unsafe { libc::ioctl(fd, libc::FS_IOC_SETFLAGS, &raw const flags) } != 0 {
         return Err(io::Error::last_os_error());
     }

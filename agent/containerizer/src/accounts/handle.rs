@@ -30,16 +30,16 @@ pub(super) struct Shared {
     stage: Mutex<Stage>,
     settled: Condvar,
     pub(super) table: Mutex<AccountTable>,
-    /// Becomes true once the attempt to open eBPF accounting has succeeded or failed.
+    /// Becomes true once the initialization of eBPF accounting has finished, with success or failure.
     opened: watch::Sender<bool>,
     pub(super) end: keeper::End,
-    /// Ports of local daemons to deny to all containers. They are collected here until accounting is open.
+    /// Ports of local daemons to deny to all containers. They are collected here until eBPF accounting is initialized.
     daemon_ports: Mutex<Vec<u16>>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// The agent has not started to open eBPF accounting yet.
+    /// The agent has not started to initialize eBPF accounting yet.
     Idle,
     Opening,
     Open(Arc<Accounting>),
@@ -109,8 +109,9 @@ impl Accounts {
         Accounts { shared: Arc::new(shared) }
     }
 
-    /// Starts opening eBPF accounting in the background, and adopts the programs and maps of the agent's previous run,
-    /// if any. `there` lists the existing containers. Returns immediately; methods that need the outcome wait for it.
+    /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's previous
+    /// run, if any. `there` lists the existing containers. Returns immediately; methods that need the outcome wait for
+    /// it.
     pub(crate) fn begin(&self, there: Vec<(Holder, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
@@ -118,7 +119,8 @@ impl Accounts {
             Stage::Absent(reason) => {
                 tracing::warn!("eBPF accounting and enforcement are off: {reason}");
                 drop(stage);
-                // Running containers keep their restrictions. The next start without containers detaches the programs.
+                // Detach the eBPF programs of the agent's previous run only if no container exists, so that running
+                // containers keep their restrictions. Otherwise a later start of the agent detaches the programs.
                 if there.is_empty() {
                     self.discard();
                 } else {
@@ -136,7 +138,8 @@ impl Accounts {
         let mut running = Vec::new();
         let mut table = self.shared.table();
         for (holder, cgroup, grant) in there {
-            // Skip a cgroup that has no id any more: it is being removed, so there is nothing to count.
+            // If the id of the cgroup cannot be read, the cgroup is being removed. Skip the container, which has no
+            // usage left to count.
             if let Ok(number) = number(&cgroup) {
                 table.enter(holder, number);
                 running.push((number, grant));
@@ -146,7 +149,7 @@ impl Accounts {
         keeper::start(Arc::clone(&self.shared), running);
     }
 
-    /// Waits until the attempt to open eBPF accounting has finished. Returns `None` if accounting is unavailable.
+    /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting is unavailable.
     fn wait(&self) -> Option<Arc<Accounting>> {
         let stage = self.shared.stage();
         let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
@@ -161,7 +164,8 @@ impl Accounts {
     /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
     pub fn refuse_to_all(&self, port: u16) {
         match &*self.shared.stage() {
-            // The port can be denied later, because no container starts before eBPF accounting is open.
+            // Remember the port, and deny it when eBPF accounting has been initialized. No container starts before
+            // then.
             Stage::Idle | Stage::Opening => self.shared.daemon_ports().push(port),
             Stage::Open(accounting) => refuse_to_all(accounting, &[port]),
             Stage::Absent(_) => {}
@@ -169,7 +173,7 @@ impl Accounts {
     }
 
     /// Adds a container before any process enters its cgroup, or updates its grant (allowed ports and devices). Waits
-    /// until eBPF accounting has been opened.
+    /// until eBPF accounting has been initialized.
     ///
     /// # Errors
     /// Fails if the grant cannot be enforced; the container must not start then. Missing eBPF support is an error only
@@ -200,7 +204,8 @@ impl Accounts {
     pub(crate) fn remove(&self, container: &ContainerId) {
         // Process pending kernel events first: after the removal they could no longer be attributed to the container.
         self.shared.drain();
-        // If eBPF accounting is still being opened, `settle` later removes this container's map entries.
+        // If eBPF accounting is still being initialized, only remove the container from the table. When initialization
+        // ends, `settle` deletes the eBPF map entries of all containers that are not in the table.
         let stage = self.shared.stage();
         let Some((holder, number)) = self.shared.table().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };
@@ -223,7 +228,7 @@ impl Accounts {
                 );
             }
             Err(error) => {
-                // The next start of the agent removes the leftover map entries.
+                // Only log the failure. At its next start, the agent deletes the eBPF map entries of ended containers.
                 let error = mezzo_telemetry::chain(&error).to_string();
                 tracing::warn!(container = %holder.container, error, "could not remove container from eBPF accounting");
             }
@@ -285,7 +290,7 @@ impl Accounts {
         }
     }
 
-    /// Returns whether eBPF enforces device access. Waits until opening has finished.
+    /// Returns whether eBPF enforces device access. Waits until the initialization of eBPF accounting has finished.
     pub(crate) fn guards_devices(&self) -> bool {
         self.wait();
         self.features().get(&Feature::Devices) == Some(&Status::On)
@@ -314,7 +319,7 @@ impl Accounts {
         (usages, totals)
     }
 
-    /// Resolves once the attempt to open eBPF accounting has succeeded or failed.
+    /// Resolves once the initialization of eBPF accounting has succeeded or failed.
     pub(crate) async fn opened(&self) {
         let mut opened = self.shared.opened.subscribe();
         // This cannot fail, because `self` owns the sender.
@@ -365,8 +370,8 @@ impl Shared {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the outcome of opening eBPF accounting. Removes the map entries of containers that are not in the table:
-    /// those containers ended while the agent was down, or while accounting was being opened.
+    /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the
+    /// table: those containers ended while the agent was down, or while accounting was being initialized.
     pub(super) fn settle(&self, outcome: Result<Accounting, String>) {
         let mut stage = self.stage();
         let mut stale = None;
@@ -387,7 +392,9 @@ impl Shared {
         drop(stage);
         self.settled.notify_all();
         self.opened.send_replace(true);
-        // There may be many stale entries. Cgroup ids are never reused, so launches need not wait for the removal.
+        // Delete the eBPF map entries of ended containers only after waking the waiting launches, because there may be
+        // many entries. A new container cannot collide with such an entry: the key is the cgroup id, which the kernel
+        // never reuses.
         if let Some((accounting, unknown)) = stale
             && let Err(error) = unknown.and_then(|there| self.remove_stale(&accounting, &there))
         {
@@ -424,5 +431,5 @@ fn number(cgroup: &ContainerCgroup) -> Result<Number, AdmitFailed> {
     Number::of(directory).map_err(|error| AdmitFailed::NoCgroup(Some(error)))
 }
 
-/// Containers that are already running when accounting is opened.
+/// Containers that are already running when accounting is initialized.
 pub(super) type Running = Vec<Admission>;

@@ -1,4 +1,4 @@
-//! The thread that opens eBPF accounting and then reads the kernel's events.
+//! The thread that initializes eBPF accounting and then reads the kernel's events.
 
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -39,7 +39,7 @@ impl End {
     }
 }
 
-/// Starts the thread that opens eBPF accounting and reads its events.
+/// Starts the thread that initializes eBPF accounting and reads its events.
 pub(super) fn start(shared: Arc<Shared>, running: Running) {
     // Create the eventfd before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
@@ -107,7 +107,7 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
     Ok(accounting)
 }
 
-/// Processes events until the stop signal arrives.
+/// Reads and processes the events of the eBPF programs, until the agent tells this thread to stop.
 fn listen(shared: &Shared) {
     let Some(wake) = shared.end.wake.get() else { return };
     let descriptors = {

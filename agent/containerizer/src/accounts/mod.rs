@@ -1,6 +1,6 @@
 //! The agent's interface to eBPF accounting and enforcement (`mezzo-agent-accounting`).
 //!
-//! - [`Accounts`]: opened in the background at startup; used by launches, cleanup and statistics.
+//! - [`Accounts`]: initialized in the background at startup; used by launches, cleanup and statistics.
 //! - [`Holder`]: a container and its owner. [`Refusal`]: a port or device that the kernel denied.
 //!
 //! Loading the programs takes up to half a second. The agent serves requests meanwhile, and only launches wait. If eBPF

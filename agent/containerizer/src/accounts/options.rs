@@ -17,7 +17,7 @@ pub struct AccountsOptions {
     pub bpffs: PathBuf,
     /// Also record histograms of run-queue delays (the time that a runnable process waits for a CPU).
     pub delays: bool,
-    /// Maximum number of containers. Maps adopted from an earlier agent keep their capacity.
+    /// Maximum number of containers. Maps adopted from a previous run of the agent keep their capacity.
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,

@@ -26,7 +26,8 @@ struct Entry {
     holder: Holder,
     number: Number,
     refusals: VecDeque<Refusal>,
-    /// Number of refusals logged since `told_since_ns`, which is a `CLOCK_MONOTONIC` time like the timestamps of events.
+    /// Number of denied port and device accesses that were logged since `told_since_ns`; used to rate-limit the log.
+    /// `told_since_ns` is a `CLOCK_MONOTONIC` time, like the timestamps of eBPF events.
     told: usize,
     told_since_ns: u64,
     /// Wait status of the container's first process, as reported by the kernel.
@@ -36,7 +37,7 @@ struct Entry {
 /// An event that deserves a line in the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotableEvent {
-    /// A denied port or device access that differs from the container's recent denials.
+    /// The kernel denied the container access to a port or device. Repeats of a recent denial are not reported.
     Refused(Holder, Refusal),
     OutOfMemory(Holder),
 }
@@ -48,8 +49,9 @@ pub(super) struct AccountTable {
     /// Total usage of removed containers; `departures` counts them.
     pub(super) departed: Usage,
     pub(super) departures: u64,
-    /// The highest totals reported so far. During its removal a container is briefly counted neither as running nor in
-    /// `departed`; this field keeps the reported totals from falling meanwhile.
+    /// The highest total usage of all containers that was reported so far. While a container is being removed, its
+    /// usage is briefly in neither the eBPF maps nor `departed`. This field keeps the reported counters from decreasing
+    /// during that time.
     told: Usage,
 }
 
@@ -73,7 +75,8 @@ impl AccountTable {
         self.departures += 1;
     }
 
-    /// Returns the totals to report for `sum`, which never fall below earlier totals.
+    /// Returns the total usage to report, given the measured total `sum`. Each counter is raised to the highest value
+    /// reported so far, so that counters never decrease.
     pub(super) fn raise(&mut self, sum: &Usage) -> Usage {
         self.told = self.told.max(sum);
         self.told

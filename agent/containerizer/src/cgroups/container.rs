@@ -330,7 +330,8 @@ impl ContainerCgroup {
                 Err(e) => return Err(failed(e)),
             }
         }
-        // Without a v2 tree, or with processes that are only in v1 cgroups: wait for each process that is still listed.
+        // Wait for the remaining processes one at a time, by pidfd. `cgroup.events` exists only on cgroup v2, so it
+        // misses processes that are only in v1 cgroups.
         loop {
             let pids = match self.unified_dir() {
                 Some(_) => self.v1_pids()?,

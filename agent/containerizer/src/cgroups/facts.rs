@@ -72,7 +72,7 @@ pub enum Layout {
     Unified,
     /// The controllers are on v1; v2 is mounted beside them, without controllers.
     Hybrid,
-    /// v1 only.
+    /// All controllers are on cgroup v1, and cgroup v2 is not mounted.
     Legacy,
 }
 

@@ -197,7 +197,8 @@ fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
     match files::write_io(&path, &bytes.to_string()) {
         // The kernel was built without TCP memory accounting.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // The buffers currently exceed the new limit. Keep the old limit rather than fail a running container.
+        // The container's TCP buffers already exceed the new limit. Keep the old limit, so that a running container
+        // does not fail.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
         written => written.map_err(|source| CgroupError::Write {
             path,

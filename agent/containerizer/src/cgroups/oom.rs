@@ -76,7 +76,9 @@ impl OomWatch {
                             self.seen = kills;
                             return Ok(kills);
                         }
-                        // Poll the counter again only if an event is pending.
+                        // Cgroup v1 signals the eventfd before it kills, so the kill counter may lag. If the eventfd
+                        // was signalled, reread the counter after each pause. Otherwise stop polling and wait for the
+                        // eventfd.
                         let mut count = [0; 8];
                         let pending = event.get_mut().read(&mut count).is_ok();
                         if pause == 0 && !pending {

@@ -185,7 +185,7 @@ fn first_line(child: &mut Child) -> String {
 #[tokio::test]
 async fn a_tree_of_processes_is_killed_and_nothing_is_left() {
     check_kill(Root::new()).await;
-    // Cover the fallback without cgroup.kill and cgroup.events.
+    // Repeat the test with cgroup v1 only, which has neither `cgroup.kill` nor `cgroup.events`.
     if let Some(root) = Root::legacy() {
         check_kill(root).await;
     }
@@ -381,7 +381,8 @@ async fn v1_controller_restricts_devices() {
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
     child.wait().expect("reap");
     group.destroy().await.expect("destroy");
-    // An agent that does not need the devices controller still finds its predecessor's cgroups there.
+    // After a restart, the agent finds the cgroups that its previous run created in the devices hierarchy, even if it
+    // no longer asks for that controller.
     let name = format!("{}-next", root.name);
     let first = Cgroups::open(&root.facts, &name, &ALL).expect("root");
     assert!(first.guard_devices().expect("works"));

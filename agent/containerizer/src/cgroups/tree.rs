@@ -101,7 +101,8 @@ impl Cgroups {
             }
             cgroup_dirs.push(open_cgroup_dir(hierarchy, &parts, controllers)?);
         }
-        // The machine has at least one hierarchy, but the loop above may have skipped all hierarchies if `needed` is empty.
+        // Report a missing controller if the loop above created no cgroup. That happens if `needed` is empty and cgroup
+        // v2 is not mounted.
         let first = cgroup_dirs
             .first()
             .ok_or(CgroupError::MissingController { controller: Controller::Memory })?;
@@ -118,7 +119,8 @@ impl Cgroups {
                 .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
         });
         let root = parts.join("/");
-        // If an earlier run used the devices hierarchy, its containers have cgroups there too.
+        // If the root cgroup exists in the v1 devices hierarchy, a previous run of the agent may have left container
+        // cgroups there. Keep using that hierarchy, so that those cgroups are found and removed.
         let used = devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
         let inner = Inner {
             root,
@@ -134,7 +136,8 @@ impl Cgroups {
         Ok(cgroups)
     }
 
-    /// Adds future containers to the v1 devices hierarchy. Returns false if the machine lacks that controller.
+    /// Enables the v1 devices controller: containers that are created from now on also get a cgroup in its hierarchy.
+    /// Returns `false` if the machine lacks that controller.
     pub fn guard_devices(&self) -> Result<bool, CgroupError> {
         if self
             .inner
@@ -175,7 +178,7 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// Returns the cgroup of a container that this agent or an earlier agent created, or `None` if no hierarchy has the
+    /// Returns the cgroup of a container from this or a previous run of the agent, or `None` if no hierarchy has the
     /// cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
@@ -276,8 +279,9 @@ fn open_cgroup_dir(
     Ok(CgroupDir { dir, version: hierarchy.version, controllers })
 }
 
-/// Limits the processes of all containers together. The launcher counts towards the limit too, so launches fail at the
-/// limit; a new container could not start a process then anyway.
+/// Sets `pids.max` on the agent's root cgroup, which limits the processes of all containers together. The launcher is
+/// in this cgroup too, so it cannot fork once the limit is reached. That is acceptable, because a new container could
+/// not fork either.
 fn limit_all_pids(root: &CgroupDir) -> Result<(), CgroupError> {
     let kernel = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::pids_of_all(kernel("pid_max")?, kernel("threads-max")?);

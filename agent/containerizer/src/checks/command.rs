@@ -136,7 +136,7 @@ async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
             // The readiness was spurious; wait again.
             Err(_) => continue,
             Ok(Err(error)) if error.raw_os_error() == Some(Errno::EINTR as i32) => continue,
-            // Treat other errors as end of file.
+            // Treat any other receive error as if the peer had closed the socket.
             Ok(Err(_)) => 0,
             Ok(Ok(length)) => length,
         };

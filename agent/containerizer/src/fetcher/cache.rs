@@ -12,7 +12,8 @@ use super::error::FetchFault;
 use super::source::Source;
 use crate::chain;
 
-/// Like [`download::download`], but downloads `uri` only if the cache does not have it.
+/// Copies the content of `uri` from the fetcher cache to `to`. If the cache lacks the URI, first fills the cache with
+/// [`download::download`].
 pub(super) fn download(
     store: &Images,
     uri: &str,

@@ -79,8 +79,9 @@ pub(super) fn open(
     })
 }
 
-/// Calls `open` with the usual memory limit. If that fails, waits for the principal's permit and retries with the large
-/// limit.
+/// Opens an archive by calling `open` with the default memory limits ([`USUAL`]). If that fails, retries with the
+/// higher limits ([`LARGE`]). The retry waits until the framework's principal has no other archive open with the higher
+/// limits.
 ///
 /// # Errors
 /// The same as for [`open`].
@@ -111,7 +112,8 @@ fn zstd(input: BufReader<File>, memory: Memory) -> io::Result<impl Read + use<>>
     begun(decoder)
 }
 
-/// Decompresses the first bytes, which fails if the memory limit is too low.
+/// Decompresses the first bytes in advance, so that a memory limit that is too low causes an error now instead of
+/// during unpacking.
 fn begun<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     let mut decoder = BufReader::new(decoder);
     decoder.fill_buf()?;
@@ -122,7 +124,8 @@ fn unusable(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 
-/// An open archive, with the permit for its memory if it needed the large limit.
+/// An open archive. If the archive needed the higher memory limits ([`LARGE`]), this value also holds the [`Permit`]
+/// for those limits.
 pub(super) struct Opened<T> {
     pub(super) inner: T,
     _permit: Option<Permit>,
@@ -165,7 +168,8 @@ impl LargeArchives {
     }
 }
 
-/// Permission to use the large memory limit; released on drop.
+/// Permission to unpack one archive with the higher memory limits ([`LARGE`]). Each principal can hold one permit at a
+/// time. Dropping the permit releases it.
 struct Permit {
     archives: LargeArchives,
     principal: Option<String>,

@@ -447,7 +447,8 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     victim.wait().unwrap();
     for (path, outcome) in outcomes {
         let fault = outcome.expect_err(path).fault;
-        // Root without `CAP_SYS_PTRACE` cannot even follow the links of other users.
+        // `NotReadable` is acceptable for root: without `CAP_SYS_PTRACE`, root cannot follow links such as
+        // `/proc/PID/root` of another user's process.
         let expected = matches!(
             fault,
             FetchFault::Procfs | FetchFault::Links | FetchFault::NotReadable { uid: 0 }

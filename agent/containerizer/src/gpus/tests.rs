@@ -159,7 +159,8 @@ fn gpu_is_exclusive_until_released() {
 fn recovers_assignments_from_records() {
     let [runs, waited, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
     let mut gpus = assignments(&["a", "b"]);
-    // A started container comes first, regardless of the order of the records.
+    // Two recovered containers claim GPU "a". The container that had started gets the GPU, even though it is recovered
+    // second.
     gpus.recover(&waited, &["a".to_owned()], false);
     gpus.recover(&runs, &["a".to_owned(), "gone".to_owned()], true);
     assert!(gpus.has_all(&runs) && !gpus.has_all(&waited));

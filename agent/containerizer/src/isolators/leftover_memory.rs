@@ -21,9 +21,11 @@ pub(super) struct LeftoverMemory<C> {
 #[derive(Debug)]
 struct Account<C> {
     containers: HashSet<ContainerId>,
-    /// The containers that [`LeftoverMemory::take_suspects`] has not returned yet.
+    /// The principal's containers that are not yet marked as first victims of the OOM killer.
+    /// [`LeftoverMemory::take_suspects`] returns and removes them.
     unmarked: HashMap<ContainerId, C>,
-    /// An upper bound, because the kernel does not report when the memory is freed.
+    /// Bytes of shared memory that the principal's ended containers have left behind. This is an upper bound, because
+    /// the kernel does not report when the memory is freed.
     bytes: u64,
 }
 

@@ -117,7 +117,8 @@ impl Isolator for MemoryIsolator {
         };
         let set = cgroup.set_memory(&limits);
         if set.is_err() && limits.hard_bytes < now {
-            // Usage has grown meanwhile, and the kernel rejects a limit below the usage.
+            // Lowering the hard limit failed: usage has grown since it was read, and the kernel rejects a limit below
+            // the usage. Keep the current hard limit.
             limits.hard_bytes = now;
             cgroup.set_memory(&limits)?;
         } else {

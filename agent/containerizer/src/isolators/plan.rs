@@ -10,8 +10,9 @@ use mezzo_agent_container::ProcessSpec;
 pub struct Plan {
     /// The request to the launcher. The containerizer sets command, user, host name, environment and secrets after `prepare`.
     pub process: ProcessSpec,
-    /// The cgroup file to which [`ProcessSpec::late_limit`] is written just before the command starts. Only one
-    /// isolator can set this file.
+    /// The open cgroup file for a limit that would slow down the container's setup, such as the CPU quota. The launcher
+    /// writes [`ProcessSpec::late_limit`] to this file just before the command starts. Only one isolator can set this
+    /// file.
     pub late_limit_file: Option<OwnedFd>,
     /// Ports and devices that the container is allowed to use.
     pub grant: Grant,

@@ -101,7 +101,8 @@ fn plans_only_assigned_gpus() {
             variable("NVIDIA_VISIBLE_DEVICES", "GPU-2"),
         ]
     );
-    // The order of isolators is irrelevant. Only NVIDIA GPUs appear in CUDA's variables.
+    // Listing `gpus` before `devices` allows the same devices. The GPU `/dev/dri` is not from NVIDIA, so the CUDA and
+    // NVIDIA variables are not set.
     let named = plan("gpus,devices", &["/dev/dri", "gone"]);
     let render = Device::character(226, 128, Access::READ_WRITE);
     let expected = vec![render, options.allowed_devices[0]];

@@ -150,7 +150,8 @@ async fn check_ignores_path_that_the_task_planted() {
     f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
-    // The next launcher does not know the task's environment, and must not read it from a process.
+    // Kill the launcher. Its replacement does not know the task's environment, and the check must still not use the
+    // `PATH` that the task has planted.
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());

@@ -274,7 +274,8 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.exited().await;
     f.containers.destroy(&"other".into());
     f.destroyed("other").await;
-    // The ninth launch is still queued, and can be destroyed too.
+    // Destroy the slow containers in reverse order. This starts with the ninth container, whose launch still waits for
+    // a download slot.
     for id in slow.iter().rev() {
         f.containers.destroy(&id.as_str().into());
         f.destroyed(id).await;

@@ -22,7 +22,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let mut f = Fixture::new().await;
     let line = "trap 'exit 3' TERM; env; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
-    // An update during the launch is deferred until the start was requested.
+    // Send an update during the launch. The containerizer defers the update until it has sent the launch request to the
+    // launcher.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     let (mut started, mut updated) = (false, false);
     while !(started && updated) {

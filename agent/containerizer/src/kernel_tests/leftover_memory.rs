@@ -3,7 +3,8 @@
 use super::*;
 use crate::cgroups::{Controller, Facts, Version};
 
-/// Leaves the descriptors in its socket, where no inspection of its files finds them. It also tries to lower its OOM score.
+/// Python program that keeps other tasks' memfds alive. It never receives the descriptors from its socket, so they do
+/// not appear in `/proc/PID/fd`. It also keeps trying to lower its OOM score.
 const HOLDER: &str = "
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.bind(address); print('ready', flush=True)
 while True:
@@ -13,7 +14,8 @@ const DONOR: &str = "
 fd = os.memfd_create('x'); os.posix_fallocate(fd, 0, 200 << 20)
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(address); socket.send_fds(s, [b'x'], [fd])";
 
-/// Uses more memory than the holder's processes, but stays within its own limit.
+/// Python program of an innocent task. It stays within its own limit, but uses more memory than the `HOLDER` program,
+/// so the OOM killer would normally choose it.
 const BYSTANDER: &str = "data = b'x' * (200 << 20)";
 
 fn python(f: &Fixture, id: &str, principal: &str, mem: f64, program: &str) -> ContainerSpec {
@@ -47,7 +49,8 @@ fn limit_machine(f: &Fixture, bytes: u64) {
     }
 }
 
-/// Regression test: the memory was offered again, and the kernel killed the task of another principal that used it.
+/// Regression test: a task kept the memfd of an ended task alive. That memory was offered to another principal, whose
+/// task the OOM killer then killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut f = Fixture::new().await;

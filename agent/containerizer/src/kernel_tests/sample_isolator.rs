@@ -65,7 +65,7 @@ impl Isolator for PrivateTmp {
     }
 
     async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
-        // A task may leave millions of files, so this step waits instead of blocking.
+        // A task may leave millions of files. Remove them asynchronously, so that this step does not block its thread.
         match tokio::fs::remove_dir_all(self.directory(container)).await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => Ok(result?),

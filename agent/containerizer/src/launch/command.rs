@@ -84,7 +84,8 @@ impl CommandLine {
         let given = Vec::from_iter(value.into_iter().chain(&info.arguments));
         let kept = match (given.is_empty(), entrypoint.is_empty() && !request.is_docker) {
             (true, _) => default.len(),
-            // Mesos keeps the program of a Cmd, and replaces only its arguments.
+            // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
+            // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
             (false, true) if default.is_empty() => return Err(CommandError::none_in(request)),
             (false, true) => 1,
             (false, false) => 0,

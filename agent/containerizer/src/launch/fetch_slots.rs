@@ -1,10 +1,13 @@
 //! Limits the number of launches that wait for a download or a secret resolver.
 //!
-//! Each such launch needs a *slot*. A wait can last hours, and one framework can cause many waits. A framework
-//! therefore gets its first slot even if all shared slots are taken. Shared slots go to the frameworks that have the
-//! fewest.
+//! Each such launch needs a *slot*. A download can last hours, so one framework must not be able to take all slots.
+//! Three thresholds on the number of slots in use prevent that:
 //!
-//! A principal can register many frameworks, so the last slots are reserved for principals without a slot.
+//! - below [`SHARED_SLOTS`], any launch gets a slot; frameworks with the fewest slots go first;
+//! - below [`FRAMEWORK_SLOTS`], a launch gets a slot if its framework has no slot yet;
+//! - below [`SLOTS`], a launch gets a slot if its principal has no slot yet.
+//!
+//! The third threshold is needed because one principal can register many frameworks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,9 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::oneshot;
 
-/// Number of slots that are shared by all frameworks.
+/// A framework that already has a download slot gets another slot only while fewer than this many are in use.
 const SHARED_SLOTS: usize = 8;
-/// Number of slots, including the shared slots, within which every framework can get a slot for its first launch.
+/// A framework without a download slot gets its first slot while fewer than this many slots are in use.
 const FRAMEWORK_SLOTS: usize = 64;
 /// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
 const SLOTS: usize = 128;
@@ -25,7 +28,7 @@ type Ticket = u64;
 /// The launches of one framework.
 #[derive(Debug, Default)]
 struct Launches {
-    /// Frameworks without authentication count as one principal.
+    /// The framework's principal. All unauthenticated frameworks have `None`, and so count as one principal.
     principal: Option<String>,
     running: usize,
     waiting: BTreeSet<Ticket>,

@@ -44,7 +44,8 @@ impl Sources<'_> {
     /// Returns the mounts. A mount comes after all mounts that contain its mount point. Blocks briefly.
     pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
         let mut mounts = Vec::new();
-        // Without an image, links in the sandbox lead to the persistent volumes.
+        // Mount persistent volumes only in a container with an image. Other containers reach their volumes through
+        // symbolic links in the sandbox.
         for volume in self.persistent.iter().filter(|_| self.request.image.is_some()) {
             let source = self.sandbox_path(&volume.container_path);
             mounts.push(mount(&volume.container_path, volume.read_only, source)?);
@@ -114,7 +115,8 @@ impl Sources<'_> {
     }
 
     fn device(&self, path: &str) -> Result<MountSource, BoxError> {
-        // Links are resolved only once, because a task could change them after the check.
+        // Resolve symbolic links once, and use the resolved path for both the check and the mount. A task could change
+        // a link between two lookups.
         let node = Path::new(path).canonicalize().ok().filter(|node| is_in_device_directory(node));
         let node = node.ok_or_else(|| format!("{path} is not a device in /dev"))?;
         let wanted = device_at(&node, Access::default())?;

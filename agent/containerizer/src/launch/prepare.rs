@@ -69,7 +69,8 @@ pub(super) fn prepare(
 
     let owner = Owner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(shared, spec, owner)?;
-    // Volumes come before fetched files: archives may contain symbolic links that lead out of the sandbox.
+    // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
+    // path that leads out of the sandbox.
     add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     plan.process.secrets =
@@ -103,7 +104,8 @@ fn demand(
     request: &ContainerRequest,
     user: &User,
 ) -> Result<Demand, LaunchError> {
-    // An executor and its tasks have no limits beyond their resources.
+    // Only a command task can set limits above its requested resources (`TaskInfo.limits`). An executor's container
+    // uses an empty map.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
     let demand = Demand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(shared.gpus().of(&spec.container_id)))

@@ -1,4 +1,5 @@
-//! The part of a launch that only containers with images need: the lease, the writable layer and the user namespace.
+//! The launch steps that only containers with images need: protecting the images from garbage collection, creating the
+//! writable layer and creating the user namespace.
 //!
 //! This work runs on a second thread while the sandbox and the cgroup are created, so it does not delay the start.
 
@@ -17,7 +18,8 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::Owner;
 use crate::shared::Shared;
 
-/// Work in progress. Call [`finish`](Self::finish) even after a failure, so that the container's removal finds all its files.
+/// The background job that prepares a container's images and user namespace. Call [`finish`](Self::finish) even if the
+/// launch fails. Otherwise the job could still be creating files while the container is being removed.
 #[must_use]
 pub(super) struct Provisioning(Option<JoinHandle<Result<Option<OwnedFd>, LaunchError>>>);
 

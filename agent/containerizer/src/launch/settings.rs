@@ -101,7 +101,8 @@ fn set_capabilities(
             Err(needs_isolator("capabilities", "confinement"))
         };
     };
-    // Root gets its whole bounding set when it executes a program.
+    // When root executes a program, it gains all capabilities of its bounding set. So for root, use the requested
+    // effective capabilities as the bounding set.
     let set = wanted.effective.filter(|_| policy.is_root);
     let set = set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
     let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & set;

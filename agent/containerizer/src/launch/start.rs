@@ -87,7 +87,7 @@ pub(super) async fn isolate(
     Ok(Isolated { container, plan, sandbox })
 }
 
-/// Sends the request. The returned channel gets the pid if the launcher creates the process.
+/// Sends the launch request to the launcher. The returned channel gets the pid if the launcher creates the process.
 fn request(
     shared: &Shared,
     client: &LauncherClient,
@@ -141,7 +141,8 @@ async fn attach(
 ) -> Result<(), LaunchError> {
     socket.set_nonblocking(true).map_err(not_isolated)?;
     let mut socket = tokio::net::UnixStream::from_std(socket).map_err(not_isolated)?;
-    // If the process does not get as far as the pause, the launcher reports the reason.
+    // Wait until the container's process has paused for the isolators. If the process fails before that, return `Ok`:
+    // the launcher reports the failure as an event.
     let Ok(process) = paused(pid, &mut socket).await else { return Ok(()) };
     let container = Container { process: Some(process), ..container.clone() };
     shared.isolators.attach(&container).await.map_err(not_isolated)?;

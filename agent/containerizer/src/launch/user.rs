@@ -99,7 +99,8 @@ impl User {
         if user.uid == 0 && user.name != "root" {
             return Err(UserError::OtherRoot { name: user.name });
         }
-        // If the master runs as root, its `--root-submissions` flag already decides whether tasks may run as that user.
+        // Refuse to run a task as the user that runs the master. Root is exempt, because the master's
+        // `--root-submissions` flag decides whether tasks may run as root.
         if user.uid != 0 && Some(user.uid) == master_user {
             return Err(UserError::RunsMaster { name: user.name });
         }

@@ -66,7 +66,8 @@ impl ContainerTask {
         self.kill().await;
         destroy::destroy(&self.shared, &self.id).await;
         self.shared.sandboxes.ended(&self.id);
-        // Remove the mailbox first, so that the id is free when the `Destroyed` event arrives.
+        // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a
+        // container with the same id.
         self.shared.mailboxes.remove(&self.id);
         self.shared.emit(ContainerEvent::Destroyed { container: self.id.clone() }).await;
     }

@@ -28,7 +28,8 @@ impl ContainerTask {
             Err(error) => self.failed(error).await,
         }
         if cancellation.is_cancelled() {
-            // Queue the destroy request behind the launcher's reports that have arrived meanwhile.
+            // The launch was cancelled by a destroy request. Put that request back into the mailbox, so that it is
+            // handled after the launcher's events that have arrived meanwhile.
             self.shared.mailboxes.send(self.id.as_str(), Message::Destroy);
         }
         self.supervise().await;
@@ -66,8 +67,9 @@ impl ContainerTask {
         }
     }
 
-    /// Queues a resource update. Only an update with the same sequence number (`grant`) is replaced, because each number
-    /// needs its own answer.
+    /// Queues a resource update until the container is ready for it. The update replaces a queued update with the same
+    /// sequence number (`grant`). All other queued updates stay, because the agent expects an `Updated` event for each
+    /// number.
     pub(super) fn defer_update(&mut self, update: Update) {
         self.deferred_updates.retain(|earlier| earlier.grant != update.grant);
         self.deferred_updates.push(update);
@@ -92,8 +94,9 @@ impl ContainerTask {
             .await;
     }
 
-    /// Inspects the cgroup and the exit file after the launcher or its zygote died during the launch. If both are empty, the
-    /// launch counts as failed. The destruction that follows then stops a process that is still starting.
+    /// Finds out whether the command started, after the launcher or its zygote died during the launch. The launch
+    /// counts as failed if the cgroup has no `mezzo-init` and the exit file has no status. If a process was still
+    /// starting, it is killed when the failed container is destroyed.
     pub(super) async fn find_launch_outcome(&mut self) {
         if let Some(process) = self.container().and_then(|found| Process::first_of(&found.cgroup)) {
             self.started(process).await;

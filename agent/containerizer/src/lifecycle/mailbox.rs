@@ -40,7 +40,7 @@ pub(crate) struct Mailboxes(Arc<Mutex<Table>>);
 #[derive(Debug, Default)]
 struct Table {
     known: HashMap<ContainerId, mpsc::Sender<Message>>,
-    /// Launcher events for containers that recovery has not registered yet.
+    /// Launcher events that arrived during recovery, for containers that have no mailbox yet.
     early: HashMap<ContainerId, Vec<Message>>,
     /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
     /// notified too.
@@ -85,7 +85,8 @@ impl Mailboxes {
         }
     }
 
-    /// Like `send`, but buffers the message for a container that recovery has not registered yet.
+    /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later if the container has
+    /// no mailbox yet.
     fn tell(&self, id: String, message: Message) {
         let mut table = self.lock();
         match table.known.get(id.as_str()) {
@@ -133,7 +134,8 @@ fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
         tracing::warn!(?message, "dropped a signal: too many are queued for the container");
         return !mailbox.is_closed();
     }
-    // Reject the check, so that the caller does not wait for a result.
+    // The mailbox is nearly full. Reject the check instead of dropping it silently, so that the caller does not wait
+    // for a result.
     if matches!(message, Message::Check(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         return false;
     }

@@ -91,7 +91,8 @@ pub(crate) fn find_beneath(directory: impl AsFd, path: &str) -> Result<Found, Re
         kind => return Err(Refused::Kind(kind_name(kind))),
     };
     if kind == SFlag::S_IFREG && facts.nlink() > 1 {
-        // Without fs.protected_hardlinks, a task can hard-link any user's file.
+        // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner is root. If the
+        // sysctl `fs.protected_hardlinks` is off, a task can link any user's file into its sandbox.
         let owner = nix::sys::stat::fstat(&directory)?.st_uid;
         if owner != 0 && owner != facts.uid() {
             return Err(Refused::Foreign);

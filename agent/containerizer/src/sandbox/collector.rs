@@ -1,11 +1,11 @@
 //! Garbage collection: removes the sandboxes of ended runs, based on age and disk headroom.
 //!
-//! [`Collection`] and [`Retention`] define the policy; this module supplies the clock and the file operations.
-//! The agent stores a run's end time as the sandbox's modification time, so any later agent can read it, even under
-//! another agent id.
+//! [`Collection`] and [`Retention`] define the policy; this module supplies the clock and the file operations. The
+//! agent stores a run's end time as the sandbox's modification time, so the time is still known after a restart, even
+//! under another agent id.
 //!
 //! A sandbox is moved atomically to `removing/` and deleted there. So a partly deleted sandbox is never visible, and
-//! the next agent finishes a removal that a crash interrupted.
+//! the restarted agent finishes a removal that a crash interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -31,8 +31,8 @@ use crate::host::clock::Clock;
 const REMOVALS_AT_ONCE: usize = 2;
 /// Subdirectory of the work directory that holds the sandboxes. It may be a separate file system.
 pub(crate) const SANDBOXES: &str = "slaves";
-/// Directory for sandboxes that are being deleted. If the sandboxes have their own file system, `REMOVING_OF_OWN` on
-/// that file system is used instead.
+/// Subdirectory of the work directory to which sandboxes are moved for deletion. If the sandboxes are on a separate
+/// file system, [`REMOVING_OF_OWN`] on that file system is used instead.
 pub(crate) const REMOVING: &str = "removing";
 const REMOVING_OF_OWN: &str = ".removing";
 
@@ -54,7 +54,8 @@ pub(super) struct Collector {
     retention: Retention,
     interval: Duration,
     state: Mutex<State>,
-    /// Read-locked while a run's directories are created, write-locked while empty directories are removed.
+    /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
+    /// those directories (read lock).
     pub(super) layout: RwLock<()>,
     changed: Notify,
     turns: Arc<Semaphore>,
@@ -70,9 +71,11 @@ struct State {
     /// Containers that have not ended, with their sandboxes if those are known.
     living: BTreeMap<ContainerId, Option<SandboxId>>,
     ended: Collection<SandboxId>,
-    /// Sandboxes that could not be moved. Retried after the next disk check, since an immediate retry rarely helps.
+    /// Sandboxes that could not be moved to `removing/` for deletion. They are retried after the next check of disk
+    /// usage, because an immediate retry rarely helps.
     refused: Vec<SandboxId>,
-    /// Entries of `removing/` that could not be fully deleted. Retried at each disk check.
+    /// Names of the sandboxes in `removing/` that could not be fully deleted. The deletion is retried at each check of
+    /// disk usage.
     stuck: BTreeSet<String>,
     next: u64,
 }
@@ -108,7 +111,8 @@ impl Collector {
     /// Starts the retention period of an ended container's sandbox. Makes a few file system calls.
     pub(super) fn ended(&self, container: &ContainerId) {
         let sandbox = self.state().living.remove(container);
-        // If the sandbox is not known yet, the scan finds it.
+        // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
+        // schedules its removal.
         if let Some(Some(sandbox)) = sandbox {
             self.age_from_now(sandbox);
         }
@@ -129,8 +133,11 @@ impl Collector {
         self.changed.notify_one();
     }
 
-    /// Finds the sandboxes of the agent's previous runs, under any agent id. `recorded` lists containers whose end was
-    /// not observed because the machine went down; their retention period starts now. Blocks.
+    /// Searches the disk for sandboxes of the agent's previous runs, under any agent id, and schedules their removal.
+    /// Blocks.
+    ///
+    /// `recorded` lists the containers that were running when the machine went down. Their end time is unknown, so
+    /// their retention period starts now.
     pub(super) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         let mut found = 0;
         for (sandbox, modified_unix_ns) in sandboxes(&self.work_dir) {
@@ -202,7 +209,8 @@ impl Collector {
                 let left = !state.refused.is_empty() || !state.stuck.is_empty();
                 let waiting = due.is_some() || left;
                 let look = waiting.then(|| measured.plus(self.interval));
-                // If all permits are taken, the next removal to finish wakes this loop.
+                // Set no timer for the next expiry while the maximum number of removals is running. Each removal wakes
+                // this loop when it finishes.
                 let due = due.filter(|_| self.turns.available_permits() > 0);
                 look.into_iter().chain(due).min()
             };
@@ -256,7 +264,8 @@ impl Collector {
         }
     }
 
-    /// Requeues the sandboxes that could not be moved, with their age reset to zero.
+    /// Schedules another removal of the sandboxes that could not be moved to `removing/`. Their retention period starts
+    /// again.
     fn retry_refused(&self) {
         let now = self.clock.now();
         let mut state = self.state();
@@ -492,7 +501,8 @@ mod tests {
             fixture.collector.begin(&of.container, Some(of.clone()));
             fixture.create(of);
         }
-        // A late scan finds both sandboxes and must treat them as live.
+        // The scan for old sandboxes may run after new containers have started. It must not schedule their sandboxes
+        // for removal.
         fixture.collector.scan(&BTreeSet::new());
         assert_eq!(fixture.collector.removals().pending, 0);
         fixture.collector.ended(&ended.container);
@@ -557,14 +567,15 @@ mod tests {
             let directory = open_directory(&path).expect("opens");
             directory.set_modified(hour_ago).expect("sets");
         }
-        // The run `new` ends under the first agent, which records the end time.
+        // The run `new` ends before the restart, and the agent records the end time.
         fixture.collector.begin(&new.container, Some(new.clone()));
         fixture.collector.ended(&new.container);
         // Choose a delay that gives an allowed age of half an hour, however full the test's disk is.
         let fixed = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
         let half_an_hour = Duration::from_secs_f64(1800.0 / fixed);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });
-        // The run `crashed` was recorded as running when the machine went down, so its retention period starts now.
+        // Tell the scan that the container `crashed` was running when the machine went down. The retention period of
+        // its sandbox then starts now.
         fixture.collector.scan(&BTreeSet::from([crashed.container.clone()]));
         assert_eq!(fixture.collector.removals().pending, 3);
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;

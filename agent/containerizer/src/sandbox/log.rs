@@ -39,9 +39,10 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_beneath;
 
-/// Maximum number of rotated files (pieces) per output file. Higher suffixes are not searched.
+/// Maximum number of rotated files per output file. Higher suffixes are not searched.
 pub const PIECES_MAX: u32 = 100;
-/// Extended attribute with a piece's position. Only root can change it, so tasks cannot forge positions.
+/// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole output. Only root
+/// can change the attribute, so tasks cannot forge it.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
 /// Number of locks that all output files share; a file's inode number selects its lock. Readers wait only during the
 /// final step of a rotation.
@@ -50,13 +51,14 @@ const LOCKS: usize = 64;
 /// Rotation limits for an output file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Size in bytes above which the file is rotated; also the size of a piece.
+    /// Size in bytes above which the file is rotated; also the size of a rotated file.
     pub max_bytes: u64,
-    /// Number of rotated files (pieces) to keep, 1 to 100.
+    /// Number of rotated files to keep, 1 to 100.
     pub pieces: u32,
 }
 
-/// The file system's method for removing the head of a file.
+/// How rotation removes bytes from the start of a file on this file system: by collapsing the range, or else by
+/// punching a hole; see fallocate(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
     pub(crate) collapse: bool,
@@ -77,7 +79,8 @@ impl Method {
             return Ok(None);
         }
         let block = file.metadata()?.blksize().max(512);
-        // Some file systems allocate, and collapse, only whole clusters of blocks.
+        // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some file systems allocate
+        // and collapse only whole clusters of blocks.
         for align in (0..9).map(|shift| block << shift) {
             file.set_len(0)?;
             file.write_all_at(&vec![b'x'; usize::try_from(align).unwrap_or(0)], 0)?;
@@ -91,7 +94,8 @@ impl Method {
     }
 }
 
-/// Locks that keep readers out while a rotation shifts the offsets of an output file.
+/// Locks that block readers of an output file while rotation removes the start of that file, which changes the offsets
+/// of the remaining bytes.
 #[derive(Clone, Debug)]
 pub struct LogLocks(Arc<[RwLock<()>; LOCKS]>);
 
@@ -108,18 +112,19 @@ impl LogLocks {
     }
 }
 
-/// The range of positions that can be read.
+/// The part of a task's output that can still be read. Each field is a position: a number of bytes from the task's
+/// first write, regardless of rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Position of the oldest retained byte.
+    /// Position in the task's whole output of the oldest byte that rotation has not deleted.
     pub kept: u64,
-    /// Position of the first byte of the current file, which has not been rotated yet.
+    /// Position in the task's whole output of the first byte that has not been rotated yet.
     pub held: u64,
-    /// Position after the newest byte.
+    /// Position in the task's whole output just after the newest byte.
     pub end: u64,
 }
 
-/// An output file with its rotated files (pieces).
+/// An output file with its rotated files.
 #[derive(Debug)]
 pub struct Log {
     directory: OwnedFd,
@@ -129,14 +134,15 @@ pub struct Log {
     locks: LogLocks,
 }
 
-/// A rotated file, with the position from its extended attribute.
+/// A rotated file, such as `stdout.1`, with the values of its extended attribute.
 #[derive(Debug)]
 struct Piece {
     file: File,
-    /// Position of its first byte.
+    /// Position of this file's first byte in the task's whole output.
     start: u64,
     length: u64,
-    /// Number of bytes that had been collapsed out of the output file before this piece was rotated.
+    /// Number of bytes that earlier rotations had cut from the start of the output file (`FALLOC_FL_COLLAPSE_RANGE`)
+    /// when this rotated file was created.
     collapsed: u64,
 }
 
@@ -145,7 +151,7 @@ impl Piece {
         self.start.saturating_add(self.length)
     }
 
-    /// Returns the offset that the piece's bytes had in the output file.
+    /// Returns the offset at which this rotated file's data began in the output file before the rotation.
     fn offset(&self) -> u64 {
         self.start.saturating_sub(self.collapsed)
     }
@@ -154,12 +160,12 @@ impl Piece {
 /// The location of one byte of output.
 #[derive(Debug)]
 struct Found {
-    /// Piece that has the byte, or `None` if the file itself has it.
+    /// The rotated file that contains the byte, or `None` if the byte is still in the current output file.
     piece: Option<Piece>,
     position: u64,
-    /// Offset of the byte in the piece or the file.
+    /// Offset of the byte within the file that contains it.
     offset: u64,
-    /// Number of bytes from this byte to the end of the piece.
+    /// Number of bytes from this byte to the end of its rotated file; `u64::MAX` in the current output file.
     left: u64,
 }
 
@@ -169,12 +175,12 @@ impl Found {
     }
 }
 
-/// The start of the unrotated data in the output file.
+/// The location of the first byte of output that has not been copied to a rotated file yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Head {
-    /// Position of the first byte that is in no piece.
+    /// Position of the first unrotated byte in the task's whole output.
     position: u64,
-    /// File offset of that byte.
+    /// Offset of the first unrotated byte in the current output file.
     offset: u64,
 }
 
@@ -225,7 +231,8 @@ impl Log {
     /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
-        // Pieces need repair only if a crash left the draft behind: the temporary copy that becomes the next piece.
+        // The rotated files need repair only if a crash left the draft behind. The draft is the temporary file that a
+        // rotation renames to `.1`.
         if self.exists(&self.draft_name())? {
             if let Some(draft) = self.piece_named(&self.draft_name())?
                 && first_data(&self.file, draft.offset())?
@@ -235,7 +242,8 @@ impl Log {
                 self.rename(&self.draft_name(), &self.piece_name(1))?;
             }
             self.close_gaps()?;
-            // Remove the draft last, so that an interrupted recovery is repeated.
+            // Remove the temporary file (the draft) last. It marks an unfinished rotation, so the repair is repeated if
+            // the agent crashes before this point.
             self.remove(&self.draft_name())?;
         }
         if method.collapse
@@ -273,7 +281,7 @@ impl Log {
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
         let facts = self.file.metadata()?;
-        // The task deleted the file, so do not leave pieces of it behind.
+        // The task deleted the file, so do not leave rotated files of it behind.
         if facts.nlink() == 0 {
             return Ok(false);
         }
@@ -283,15 +291,17 @@ impl Log {
             return Ok(false);
         }
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
-        // If the size limit falls inside a hole, rotate the whole hole at once, because it takes no disk space.
+        // If the size limit falls inside a hole of a sparse file, extend the range to rotate to the end of the hole.
+        // The hole takes no disk space.
         let most = first_data(&self.file, limit)?.max(limit);
-        // Keep at least one byte, so that a hole at the head can be distinguished from the end of the file.
+        // Leave at least one byte in the output file. Otherwise the hole that rotation punches at the start of the file
+        // could not be distinguished from the end of the file.
         let most = most.saturating_sub(head.offset).min(held - 1);
         let length = most - most % method.align;
         if length == 0 {
             return Ok(false);
         }
-        // Delete old pieces first, to make room on a full disk.
+        // Delete old rotated files first, to make room on a full disk.
         for number in limits.pieces..=PIECES_MAX {
             self.remove(&self.piece_name(number))?;
         }
@@ -314,8 +324,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Copies the oldest `length` unrotated bytes to the draft, a temporary file that later becomes piece `.1`, and
-    /// syncs it.
+    /// Copies the oldest `length` unrotated bytes to a temporary file (the draft), and syncs that file. The rotation
+    /// later renames the draft to `.1`.
     fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<()> {
         let flags =
             OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -361,7 +371,8 @@ impl Log {
         draft.sync_all()
     }
 
-    /// Frees the suffix `.1` for a new piece: renames each piece below the first unused suffix to the next higher suffix.
+    /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so on, up to the first
+    /// unused suffix.
     fn make_room(&self) -> io::Result<()> {
         let mut free = 1;
         while free < PIECES_MAX && self.exists(&self.piece_name(free))? {
@@ -374,7 +385,7 @@ impl Log {
         Ok(())
     }
 
-    /// Renumbers the pieces consecutively from 1, because a crash may have left a gap.
+    /// Renumbers the rotated files consecutively from 1, because a crash may have left a gap.
     fn close_gaps(&self) -> io::Result<()> {
         let mut next = 1;
         for number in 1..=PIECES_MAX {
@@ -414,7 +425,7 @@ impl Log {
         }
     }
 
-    /// Returns the range of positions that can be read now.
+    /// Returns the byte range of the task's whole output that can be read now.
     pub fn span(&self) -> io::Result<Span> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
@@ -427,8 +438,9 @@ impl Log {
         })
     }
 
-    /// Reads up to `max` bytes from `position`, or from the next retained byte. Returns the actual position and the
-    /// data, which is empty at the end.
+    /// Reads up to `max` bytes at `position`, which counts bytes from the task's first write. If rotation has deleted
+    /// that byte, reads from the oldest remaining byte. Returns the position that was used and the data, which is empty
+    /// at the end of the output.
     pub fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
@@ -437,7 +449,8 @@ impl Log {
         let length = found.file(self).read_at(&mut buffer, found.offset)?;
         buffer.truncate(length);
         if length == 0 && found.piece.is_none() {
-            // The position is past the end only if the task truncated its file.
+            // Limit the returned position to the end of the output. A reader can be beyond the end if the task has
+            // truncated its file.
             let held = self.file.metadata()?.len().saturating_sub(head.offset);
             let end = head.position.saturating_add(held);
             return Ok((found.position.min(end), Bytes::new()));
@@ -445,8 +458,8 @@ impl Log {
         Ok((found.position, Bytes::from(buffer)))
     }
 
-    /// Returns the first position from `position` on that holds written data. Holes are skipped, because a task can
-    /// make its file terabytes long without writing anything.
+    /// Returns the position of the first written byte at or after `position` in the task's output. Skips the holes of a
+    /// sparse file, because a task can make its file terabytes long without writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let found = self.find(self.head()?, position)?;
@@ -454,11 +467,13 @@ impl Log {
         Ok(found.position.saturating_add(hole))
     }
 
-    /// Finds the byte at `position`, or the next retained byte if that byte was dropped.
+    /// Finds the file and the offset of the byte at `position` in the task's whole output. If rotation has deleted that
+    /// byte, finds the oldest remaining byte.
     fn find(&self, head: Head, position: u64) -> io::Result<Found> {
         let mut piece = None;
         if position < head.position {
-            // Take the oldest piece that ends after the position; it holds that byte or the next retained byte.
+            // Take the oldest rotated file that ends after `position`. It contains the requested byte or, if that byte
+            // was deleted, the oldest remaining byte.
             piece = self.pieces()?.into_iter().take_while(|piece| piece.end() > position).last();
         }
         Ok(match piece {
@@ -479,8 +494,8 @@ impl Log {
         let Some(newest) = self.newest()? else { return Ok(Head { position: 0, offset: 0 }) };
         let offset = newest.offset();
         let after = offset.saturating_add(newest.length);
-        // Check whether the newest piece's bytes are still a hole in the output file. That is the case if the file
-        // system cannot collapse the range, or has not done so yet.
+        // Check whether the range that was rotated last is still a hole in the output file. That is the case if the
+        // file system cannot collapse (cut out) the range, or has not done so yet.
         let punched = first_data(&self.file, offset)? >= after;
         Ok(Head { position: newest.end(), offset: if punched { after } else { offset } })
     }
@@ -489,7 +504,7 @@ impl Log {
         self.piece_named(&self.piece_name(1))
     }
 
-    /// Returns the pieces, newest first.
+    /// Returns the rotated files, newest first.
     fn pieces(&self) -> io::Result<Vec<Piece>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
@@ -499,7 +514,7 @@ impl Log {
         Ok(pieces)
     }
 
-    /// Opens a piece. Returns `None` if the file is missing or was not created by rotation.
+    /// Opens a rotated file. Returns `None` if the file is missing or was not created by rotation.
     fn piece_named(&self, name: &str) -> io::Result<Option<Piece>> {
         let Ok(file) = open_beneath(&self.directory, name) else { return Ok(None) };
         let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };

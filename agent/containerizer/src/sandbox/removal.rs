@@ -53,7 +53,8 @@ pub(crate) fn remove_tree(
     loop {
         let before = removal.moved;
         removal.contents(&root, &path, 0)?;
-        // Directories that were moved to the top need another pass.
+        // Deeply nested directories are moved to the root of the tree instead of being removed. Repeat until a pass
+        // moves no directory.
         if removal.moved == before {
             break;
         }
@@ -67,7 +68,8 @@ pub(crate) fn remove_tree(
 struct Removal<'a> {
     root: &'a OwnedFd,
     stop: &'a AtomicBool,
-    /// Number of deeply nested directories that were moved to the top of the tree.
+    /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root of the tree, where
+    /// the next pass removes them.
     moved: u64,
     failed: Option<RemovalError>,
 }
@@ -130,7 +132,8 @@ impl Removal<'_> {
             }
             self.contents(&inner, &path(), depth + 1)?;
             match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                // If the directory is not empty, an error was already recorded or another pass follows.
+                // Ignore "directory not empty": either the failure to remove an entry was already recorded, or the next
+                // pass over the tree removes the directory.
                 Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
                 Err(errno) => self.note(&path(), errno),
             }

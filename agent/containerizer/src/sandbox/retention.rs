@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn takes_oldest_run_once_it_expires() {
         let mut runs = Collection::default();
-        // The process began when the wall clock was at 1000 s.
+        // `at(10, 1010)` is 10 s on the monotonic clock and 1010 s on the wall clock. The three runs ended 5 s ago, 610
+        // s ago and in the future.
         runs.add(at(10, 1010), "new", 1_005_000_000_000);
         runs.add(at(10, 1010), "old", 400_000_000_000);
         runs.add(at(10, 1010), "future", 9_999_000_000_000);

@@ -44,7 +44,7 @@ struct Rotator {
     locks: LogLocks,
     notices: Notices,
     state: Mutex<State>,
-    /// Signals that a file needs a size check although no inotify event arrived.
+    /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
     due: Notify,
     turns: Arc<Semaphore>,
 }
@@ -199,7 +199,8 @@ impl Rotator {
         state.next += 1;
         state.logs.insert(key, Arc::new(watched));
         state.of.entry(container.clone()).or_default().push(key);
-        // The file may already exceed its limit. The check also arms the watch.
+        // Schedule a size check right away, because the file may already exceed its limit. The size check also adds the
+        // file's inotify watch.
         state.due.insert(key);
         drop(state);
         self.due.notify_one();
@@ -319,7 +320,7 @@ impl Rotator {
         };
         watched.rotating.store(false, Ordering::Release);
         if again {
-            // The task may have written more during the rotation, so check the file again.
+            // Schedule another size check of the file, because the task may have written more during the rotation.
             let mut state = self.state();
             if state.logs.contains_key(&key) {
                 state.due.insert(key);

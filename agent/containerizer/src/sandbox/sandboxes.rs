@@ -84,7 +84,8 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Adopts the sandbox of a recovered container. `sandbox` is empty if unknown. Blocks briefly.
+    /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from garbage collection.
+    /// `sandbox` is empty if the path is unknown. Blocks briefly.
     pub(crate) fn adopt(&self, container: &ContainerId, sandbox: &Path) {
         let of = SandboxId::of_path(&self.work_dir, sandbox);
         if of.is_some() {
@@ -93,8 +94,9 @@ impl Sandboxes {
         self.collector.begin(container, of);
     }
 
-    /// Schedules all other sandboxes for collection; call it after adopting the live containers. `recorded` lists the
-    /// containers that ended when the machine went down. Blocks.
+    /// Schedules garbage collection for all sandboxes on disk that belong to no live container. Call
+    /// [`adopt`](Self::adopt) for each live container first. `recorded` lists the containers that were running when the
+    /// machine went down. Blocks.
     pub(crate) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         self.collector.scan(recorded);
     }
@@ -118,7 +120,8 @@ impl Sandboxes {
         self.locks.clone()
     }
 
-    /// Aborts removals in progress; the next agent finishes them.
+    /// Stops garbage collection and aborts the removals in progress. The agent finishes those removals at its next
+    /// start.
     pub(crate) fn stop(&self) {
         self.collecting.0.abort();
         self.collector.stop();

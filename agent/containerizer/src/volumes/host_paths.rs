@@ -67,14 +67,15 @@ impl AllowedHostPaths {
         private: &[PathBuf],
         user: FileAccess<'_>,
     ) -> Result<HostPath, HostPathError> {
-        // Check the allowed paths before resolving links, so that errors do not reveal which other files exist on the
-        // host.
+        // Compare the path with `--allowed-host-paths` before resolving symbolic links. Otherwise the error would
+        // reveal whether a file outside the allowed paths exists.
         let named = self.0.iter().filter(|entry| path.starts_with(&entry.path));
         let Some(named) = named.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
         let failed = |source| HostPathError::Open { path: path.to_owned(), source };
-        // For the same reason, look for the file as the user first.
+        // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
+        // files that the user cannot see.
         named.look_up(&named.path, path, user, ResolveFlag::empty()).map_err(failed)?;
         let real = path.canonicalize().map_err(failed)?;
         let entries =
@@ -102,8 +103,8 @@ impl AllowedHostPaths {
 }
 
 impl Entry {
-    /// Returns the inode number of `path`. Opens its ancestor `top` as root, and the rest with the permissions that `user` would
-    /// have on a mount of `top`.
+    /// Returns the inode number of `path`, which is at or below `top`. Opens `top` as root. Resolves the rest of the
+    /// path with the permissions that `user` would have if `top` were mounted into the container.
     fn look_up(
         &self,
         top: &Path,

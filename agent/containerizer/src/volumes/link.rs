@@ -214,7 +214,7 @@ mod tests {
             rig.link(&resources("v", path, false), NOBODY).expect_err(path);
         }
         assert!(!Path::new("/etc/data").exists() && !rig.work.path().join("data").exists());
-        // A link in the place of the volume is not followed either.
+        // Linking also fails if the volume's directory was replaced with a symbolic link.
         let volume = rig.work.path().join("volumes/roles/web/v");
         fs::remove_dir(&volume).unwrap();
         symlink("/etc", &volume).unwrap();

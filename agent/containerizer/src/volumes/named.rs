@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use super::link::set_owner;
 use crate::sandbox::Owner;
 
-/// Returns the directory of a volume, without symbolic links, and creates it if necessary. Each role has its own names.
-/// The volume belongs to the user of its first task.
+/// Returns the canonical path of a named volume, and creates the directory if necessary. Volume names are scoped to the
+/// role. The volume belongs to the user of the first task that uses it.
 pub(crate) fn open_named(
     work_dir: &Path,
     role: &str,

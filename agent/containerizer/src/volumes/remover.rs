@@ -7,7 +7,8 @@ use std::sync::mpsc;
 
 use crate::sandbox::remove_tree;
 
-/// Handle to the deletion thread, which stops on drop. The agent deletes any remaining data at its next start.
+/// Handle to the thread that deletes the data of destroyed volumes. Dropping the handle stops the thread. The agent
+/// deletes any remaining data at its next start.
 #[derive(Debug)]
 pub(super) struct Remover {
     /// Queue of the directories whose contents the thread deletes.
@@ -41,7 +42,8 @@ impl Remover {
 
     /// Schedules the deletion of the directory's contents.
     pub(super) fn remove(&self, directory: PathBuf) {
-        // If the thread did not start, the next agent deletes the data.
+        // The send fails if the deletion thread could not be started. The agent then deletes the data at its next
+        // start.
         let _ = self.orders.send(directory);
     }
 }

@@ -30,7 +30,8 @@ impl VolumeRoot {
                 Ok(Some((path, _))) => VolumeRoot { path: path.join("volumes"), is_volume: false },
                 Ok(None) | Err(_) => continue,
             };
-            // Skip a root that contains the work directory: hiding that root would hide the sandboxes too.
+            // Skip a disk's directory if it contains the work directory. Hiding it from containers would hide their
+            // sandboxes too.
             if !all.contains(&root) && !work_dir.starts_with(&root.path) {
                 all.push(root);
             }

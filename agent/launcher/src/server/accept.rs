@@ -18,7 +18,8 @@ const MAX_CONNECTIONS: usize = 16;
 /// Maximum connections accepted per loop iteration.
 const ACCEPTS_PER_TURN: usize = 16;
 
-/// Maximum number of pending requests that are read from one connection at once; more than a socket's buffer can hold.
+/// Maximum number of pending requests that are read from an existing connection before a new connection is accepted.
+/// The number is higher than a socket's buffer can hold, so all pending requests are read.
 const REQUESTS_WAITING: usize = 4096;
 
 /// Maximum pause in milliseconds after running out of descriptors. The kernel does not report when a descriptor becomes

@@ -192,7 +192,8 @@ impl Server {
         self.reap()
     }
 
-    /// Runs all fallible steps with borrowed descriptors, then takes ownership of them.
+    /// Rebuilds the server from the state that the previous binary saved. Takes descriptors out of `inherited` only
+    /// after all steps that can fail, so that a rollback still has all descriptors.
     fn restore(
         socket: PathBuf,
         init: OwnedFd,
@@ -230,7 +231,8 @@ impl Server {
         };
         let watch = Watch::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
         for (token, number) in (FIRST_SOURCE..).zip(&watched) {
-            // If packets are queued, the first send attempt adds EPOLLOUT.
+            // Register for input only. If a connection has queued packets, the first attempt to send them adds
+            // `EPOLLOUT`.
             let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
             let added = watch.epoll.add(&inherited[number], interest);
             added.map_err(|errno| cannot_watch(errno.into()))?;

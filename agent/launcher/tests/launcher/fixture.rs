@@ -115,7 +115,8 @@ impl Fixture {
         }
     }
 
-    /// Expects the container's `Exited` event with a status that init recorded, and returns that raw wait status.
+    /// Asserts that the next event is the container's `Exited`, with a status from the exit file. Returns that raw wait
+    /// status.
     #[track_caller]
     pub fn expect_exited(&self, id: &str) -> i32 {
         match self.next_event() {
@@ -152,7 +153,8 @@ impl Drop for Fixture {
         }
         let deadline = Instant::now() + PATIENCE;
         while client.shutdown().is_err() && Instant::now() < deadline {
-            // Retry only after an event, which may report an exit.
+            // The launcher refuses to shut down while containers run. Wait for the next event, which may be an exit,
+            // before retrying.
             if self.events.recv_timeout(PATIENCE).is_err() {
                 break;
             }

@@ -88,7 +88,8 @@ fn await_rest(pid: i32) {
     }
 }
 
-/// Asserts that the container runs, the client is served and the launcher has leaked nothing.
+/// Asserts that the launcher is unharmed: it still answers, container "c" still runs, its open descriptors equal
+/// `before`, and its memory use is within the limits.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     let end = Instant::now() + PATIENCE;
@@ -288,7 +289,8 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     }
     await_rest(launcher);
     assert_eq!(log_lines(&fixture, "cannot accept a connection, will retry"), 1);
-    // Failing to receive a descriptor closes that connection, which frees a descriptor.
+    // Send a request with a descriptor, which the launcher cannot receive at its open file limit. The launcher closes
+    // that connection, and can then accept the waiting connection.
     let unlucky = busy.pop().expect("one");
     send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
     assert_eq!(answer(&unlucky), None);

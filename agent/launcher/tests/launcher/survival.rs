@@ -183,7 +183,8 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
     let pid = nix::unistd::Pid::from_raw(fixture.launcher_pid());
     assert_eq!(nix::unistd::getsid(Some(pid)).expect("session"), pid);
     assert_ne!(nix::unistd::getpgid(Some(pid)).expect("group"), nix::unistd::getpgrp());
-    // If an unreachable launcher holds the lock, the next launcher reports that.
+    // Move the socket away, so that the running launcher is unreachable but still holds its lock. Starting a second
+    // launcher must then fail with a clear message.
     fs::rename(&fixture.launcher.socket, fixture.path("moved.sock")).expect("rename");
     match fixture.launcher.connect_or_spawn(|_| {}) {
         Err(SpawnError::Start { message, .. }) => {

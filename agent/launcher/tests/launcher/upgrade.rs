@@ -31,7 +31,7 @@ pub fn successor(fixture: &Fixture, name: &str) -> PathBuf {
     build(fixture, name, "printf later >>\"$2\"")
 }
 
-/// Creates a binary that supports only another state format.
+/// Creates a launcher binary that reads only state format 2, so it cannot take over from the current launcher.
 fn incompatible(fixture: &Fixture) -> PathBuf {
     build(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
 }
@@ -216,7 +216,8 @@ fn incompatible_binary_rolls_back() {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("it says which formats it takes: {other:?}"),
     }
-    // Now skip the compatibility check.
+    // Send the upgrade request directly, without the agent's format check. The new binary must roll back to the old
+    // binary.
     for _ in 0..3 {
         let program = File::open(&incompatible).expect("open");
         match fixture.client().upgrade(program.as_fd()) {

@@ -63,7 +63,8 @@ fn default_containers_inherit_restrictions_from_zygote() {
     let first = zygote(&fixture);
     check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote(&fixture), first, "one makes all");
-    // The launcher is unrestricted, so other containers can have different restrictions.
+    // Only the zygote is restricted, not the launcher. So a container can have other capabilities (in a new zygote), or
+    // no seccomp filter.
     check(&fixture, "c", 1);
     wait_gone(first);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
@@ -84,8 +85,8 @@ fn containers_are_made_also_when_the_zygote_was_killed() {
     assert_ne!(zygote(&fixture), first);
 }
 
-/// The launcher cannot tell whether the container was created; only the agent can find out, by inspecting the
-/// container.
+/// If the zygote dies during a launch, the launcher cannot tell whether the container was created, and must report the
+/// outcome as uncertain.
 #[test]
 fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");

@@ -264,7 +264,8 @@ fn decompression_bombs_are_stopped_at_the_limits() {
     header.set_entry_type(tar::EntryType::GNULongName);
     header.set_size(2 << 30);
     header.set_cksum();
-    // Headers that describe no entry.
+    // Build two archives of global PAX headers, which describe no file: one has 20 such headers in a row, and the other
+    // has a header that announces two gigabytes.
     let mut global = tar::Header::new_ustar();
     global.set_entry_type(tar::EntryType::XGlobalHeader);
     global.set_size(0);

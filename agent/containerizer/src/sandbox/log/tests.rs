@@ -81,14 +81,15 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         assert!(!log.is_over(LIMITS));
         let kept = fixture.read();
         assert!(all.ends_with(&kept), "the newest bytes, each once");
-        // At least three full pieces are retained, plus the current file.
+        // At least three full rotated files are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
         let span = log.span().expect("span");
         assert_eq!(span.end, all.len() as u64, "positions count from the first byte");
         assert_eq!(span.kept, all.len() as u64 - kept.len() as u64);
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         assert_eq!(names.count(), 4, "stdout and three pieces");
-        // Reading a dropped position skips to the oldest retained byte.
+        // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the oldest remaining
+        // byte.
         assert_eq!(log.read(0, 10).expect("reads").0, span.kept);
         // Reading the files directly gives the same data.
         let mut files = Vec::new();
@@ -201,7 +202,7 @@ fn does_not_follow_links_planted_by_task() {
     log.rotate(LIMITS, fixture.method).expect("rotates");
     assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
     assert!(fixture.read() == all);
-    // A replaced output file is rejected too.
+    // `Log::open` refuses an output file that the task has replaced with a hard link to another file.
     std::fs::remove_file(fixture.path("stdout")).expect("removes");
     std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
