@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 
-/// Fields to box, as `Message.field` or `Message.oneof.field`. They are large and rarely set. Boxing keeps the parent
-/// message small, which matters because a message is moved about six times.
+/// Fields to store in a `Box`, as `Message.field` or `Message.oneof.field`. They are large and rarely set. Boxing keeps
+/// the enclosing struct small. That saves time, because each Rust move copies the struct, and a message is moved about
+/// six times while it is handled.
 const BOXED: &[&str] = &[
     "mezzo.v1.Resource.disk",
     "mezzo.v1.Offer.Operation.launch_group",

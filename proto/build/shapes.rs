@@ -38,7 +38,8 @@ pub fn generate(schema: &Schema) -> String {
                 _ => "Inner::Opaque".to_owned(),
             };
             let element = element(schema, message, field);
-            // List only the fields that are required, use heap memory or have content to check.
+            // List only the fields that `decode_checked` must look at: fields that are required, use heap memory, or
+            // have content to validate.
             if required || element != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
@@ -62,12 +63,12 @@ fn element(schema: &Schema, message: &Message, field: &Field) -> String {
     };
     match (field.label, &field.kind) {
         (Cardinality::Repeated, Kind::Message(name)) => size(name),
-        // Assume half-full B-tree nodes.
+        // A map is a `BTreeMap`, whose nodes may be half empty, so count twice the size of each value.
         (Cardinality::Map, Kind::Message(name)) => format!("2 * {} + 64", size(name)),
         (Cardinality::Map, _) => "128".to_owned(),
         (Cardinality::Repeated, Kind::Text) => "std::mem::size_of::<bytes::Bytes>()".to_owned(),
         (Cardinality::Repeated, Kind::Scalar | Kind::Enum(_)) => "8".to_owned(),
-        // prost boxes recursive messages.
+        // A boxed field is on the heap. prost also boxes a field whose type is the enclosing message itself.
         (_, Kind::Message(name)) if field.boxed || *name == message.name => size(name),
         _ => "0".to_owned(),
     }

@@ -165,7 +165,8 @@ impl Maker<'_> {
         }
     }
 
-    /// Returns whether an optional field may be set at this depth.
+    /// Returns whether the generator may set this optional field. Fields of a message type are left unset from nesting
+    /// depth 8 on, so that recursive messages stay finite.
     fn wanted(&self, field: &FieldDescriptorProto, depth: usize) -> bool {
         depth < 8 || field.r#type() != Type::Message
     }

@@ -87,7 +87,7 @@ pub mod v1 {
     reason = "generated code silences lints without saying why"
 )]
 pub mod plugin {
-    /// The authorizer and the resolver of secrets.
+    /// Version 1 of the plugin services: the authorizer and the secret resolver.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/mezzo.plugin.v1.rs"));
     }
@@ -99,7 +99,7 @@ pub mod plugin {
     reason = "generated code silences lints without saying why"
 )]
 pub mod internal {
-    /// The link between an agent and the leading master.
+    /// Version 1 of the protocol between an agent and the leading master.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/mezzo.internal.v1.rs"));
     }
@@ -111,7 +111,7 @@ pub mod internal {
     reason = "generated code silences lints without saying why"
 )]
 pub mod storage {
-    /// The first and so far only version of the records.
+    /// Version 1 of the stored records, so far the only version.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/mezzo.storage.v1.rs"));
     }

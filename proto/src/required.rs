@@ -150,7 +150,8 @@ impl Traversal {
                 return Err(DecodeError::TooLarge { limit: MAX_DECODED_BYTES });
             }
             match (inner, wire) {
-                // The last value wins.
+                // If an enum field occurs several times, protobuf uses the last value. The field counts as present only
+                // if that value is a known variant.
                 (Inner::Enum(known), Wire::Varint(value)) => {
                     counts[i] = usize::from(known(value as i32));
                     continue;
@@ -167,7 +168,7 @@ impl Traversal {
                 }
                 (Inner::MapOf(shape), Wire::Bytes(entry)) => {
                     let (key, value) = map_entry(entry)?;
-                    // prost omits a value that equals its default, so a missing value is valid.
+                    // A map entry without a value is valid, because prost omits a value that equals its default.
                     if let Some(value) = value {
                         self.message(value, shape, depth + 1, &Path::Entry(path, name, &key))?;
                     }

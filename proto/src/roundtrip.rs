@@ -28,7 +28,8 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     assert_eq!(message, again, "{name}: {}", String::from_utf8_lossy(&text));
     assert_eq!(message.encode_to_vec(), again.encode_to_vec());
 
-    // With fields unset, JSON adds defaults once; a second round trip changes nothing.
+    // JSON output fills in the defaults of unset fields, so the first round trip may change the message. A second round
+    // trip must produce the same JSON.
     let (bytes, _) = all.bytes(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);

@@ -25,7 +25,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Returns a placeholder for building errors when the address is not known.
+    /// Returns a `Target` with an empty address. It is used only to build errors where the server's address is not
+    /// known.
     pub(crate) fn nowhere(server: ServerKind) -> Self {
         Target { server, address: String::new(), identity: Identity::default() }
     }

@@ -26,7 +26,7 @@ pub enum ConnectError {
     File {
         /// The kind of server.
         server: ServerKind,
-        /// The file.
+        /// Path of the file that should contain the server's address.
         path: PathBuf,
         /// The underlying I/O error.
         #[source]
@@ -57,8 +57,8 @@ pub enum ConnectError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// No credential was sent, because another program on this machine may have taken the server's
-    /// port.
+    /// The server's address is on this machine, but the program that listens there is not run by a trusted user. That
+    /// program may be impersonating the server, so no credential was sent.
     #[error(
         "did not send the credential to {address}, because the program there may not be the real {server}"
     )]
@@ -67,7 +67,7 @@ pub enum ConnectError {
         server: ServerKind,
         /// The server's address, `host:port`.
         address: String,
-        /// An error that names the user who runs the program, and the next step.
+        /// An error that names the user who runs the listening program, and says what to do next.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -118,7 +118,8 @@ fn next_step(server: ServerKind, address: &str) -> &'static str {
     }
 }
 
-/// The addresses that were unreachable during one attempt to connect. The candidates limit their number.
+/// The addresses that were unreachable during one attempt to connect. The list is no longer than the list of servers
+/// that are tried.
 #[derive(Debug, Default)]
 pub(crate) struct UnreachableAddresses(Vec<String>);
 

@@ -68,7 +68,7 @@
 
 #![warn(missing_docs)]
 
-/// Compiles the samples in the guide as doctests.
+/// Compiles the code samples in `docs/frameworks.md` as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/frameworks.md")]
 struct Guide;

@@ -35,7 +35,7 @@ pub struct Task {
     health_check: Option<HealthCheck>,
     check: Option<Check>,
     image: Option<Image>,
-    /// Volumes, including those of secret files.
+    /// Volumes to mount. Each file added with `secret_file` is a volume too.
     volumes: Vec<v1::Volume>,
     /// Specific resources, such as reservations and persistent volumes, that the task needs in addition to its
     /// `Demand`.
@@ -271,7 +271,8 @@ impl Task {
 
     fn command_message(&self) -> v1::CommandInfo {
         let mut command = self.command.clone();
-        // Docker's rules would pass both `value` and `arguments[0]` to the entrypoint.
+        // Clear `value`, which `argv` set to the same program as `arguments[0]`. With an image, Docker's rules pass
+        // both fields to the entrypoint, which would get that item twice.
         if self.image.is_some() && command.shell != Some(true) {
             (command.shell, command.value) = (Some(false), None);
         }

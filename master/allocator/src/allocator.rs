@@ -245,8 +245,8 @@ pub struct AllocatorConfig {
     pub frameworks: Sorter,
     /// Minimum interval between two allocation passes. The first event after an idle period is handled immediately.
     pub coalesce: Duration,
-    /// Minimum duration of a refusal; shorter durations are raised to this value. Otherwise a framework that declines
-    /// every offer for zero seconds would keep the master busy.
+    /// Minimum duration of a decline filter; shorter durations are raised to this value. Otherwise a framework that
+    /// declines every offer for zero seconds would keep the master busy.
     pub pause: Duration,
     /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,

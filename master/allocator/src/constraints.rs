@@ -20,8 +20,9 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Bytes of compiled regular expressions that count as one unit of work in an allocation pass. Matching this many bytes
-/// takes about as long as checking one agent for a framework that has no expressions.
+/// Converts the size of compiled regular expressions into work, which is limited per allocation pass. One unit of work
+/// is the check whether one agent can be offered to one framework. Matching expressions of this many bytes takes about
+/// as long.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -95,8 +96,8 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.left() })
     }
 
-    /// Returns the cost of matching the regular expressions against one agent. The unit is the cost of checking one
-    /// agent for one framework without expressions.
+    /// Returns the extra work of matching the regular expressions against one agent. One unit of work is the check
+    /// whether one agent can be offered to a framework that has no regular expressions.
     pub(crate) fn extra_work(&self) -> usize {
         self.expression_bytes / CHECK_BYTES
     }

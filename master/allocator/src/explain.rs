@@ -89,7 +89,8 @@ pub enum Obstacle {
     Limit,
     /// The resources are kept free for roles with unmet guarantees.
     Headroom,
-    /// The framework declined these resources. The earliest refusal expires at `until_ns`, in monotonic nanoseconds.
+    /// The framework declined these resources. The earliest decline filter expires at `until_ns`, in monotonic
+    /// nanoseconds.
     Refused { until_ns: u64 },
     /// The framework's constraints exclude the agent.
     Constraints,

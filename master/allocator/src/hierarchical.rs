@@ -1,9 +1,9 @@
 //! Event-driven hierarchical allocation.
 //!
 //! A *client* is one framework in one role. Each event updates the state and adds the affected agents or clients to the
-//! work queue: an agent when resources are freed, a client when a refusal expires or offers are revived. An allocation
-//! *pass* processes only the work queue. The client with the smallest share is served first, and gets all eligible free
-//! resources of an agent.
+//! work queue: an agent when resources are freed, a client when a decline filter expires or offers are revived. An
+//! allocation *pass* processes only the work queue. The client with the smallest share is served first, and gets all
+//! eligible free resources of an agent.
 //!
 //! A shared volume is offered to one framework at a time, regardless of the tasks that use it.
 
@@ -120,7 +120,7 @@ impl HierarchicalAllocator {
         self.schedule_clients(now, self.tree.clients_of(framework));
     }
 
-    /// Schedules offers of free resources to the given clients, if they want offers.
+    /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
             if self.tree.who(client).is_some_and(|who| who.preferences.is_some()) {
@@ -223,7 +223,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Ends the client's wait for a large offer, and releases the agent that was held back for it.
+    /// Ends the client's wait for a large offer, and releases the agent that was held back for it. A client is a
+    /// framework in a role.
     fn end_hold_back(&mut self, client: NodeId) {
         if let Some(agent) = self.hold_back.end(client) {
             self.work_queue.add(agent);
@@ -286,7 +287,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Records resources as allocated to the client, without checking that they are free.
+    /// Records the resources `what` as allocated to the framework in `role`, without checking that they are free.
     fn hold(&mut self, framework: &FrameworkId, role: &str, number: AgentNo, what: &Resources) {
         if what.is_empty() {
             return;
@@ -326,8 +327,8 @@ impl HierarchicalAllocator {
         Some(())
     }
 
-    /// Updates shares and quota consumption after the client released `resources`. `counted` is the amount to subtract
-    /// from its share. `last` is true if the client holds nothing more on that agent.
+    /// Updates shares and quota consumption after the client (a framework in a role) released `resources`. `counted` is
+    /// the amount to subtract from its share. `last` is true if the client holds nothing more on that agent.
     fn count_returned(
         &mut self,
         client: NodeId,

@@ -125,7 +125,8 @@ pub enum AgentState {
     Gone,
 }
 
-/// A change to a task. It omits the unchanged fields, which can be large and which the API view already has.
+/// A change to a task. It omits the unchanged fields, which can be large and which the API view (the copy of the state
+/// that serves reads) already has.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskDelta {
     pub framework: FrameworkId,

@@ -9,12 +9,13 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Maximum distance by which the number in an unknown id may exceed the id counter, unless [`number_of_clock`] allows
-/// more. The master advances the counter past such a number, so without a limit one client could exhaust the counter.
+/// Limits how far an unknown agent or framework id may advance the counter from which ids are issued. The master moves
+/// the counter past the number in such an id, so without a limit one forged id could exhaust the counter. The number
+/// may be this far ahead of the counter, or as high as [`number_of_clock`].
 const SKIPPED_MAX: u64 = 1 << 20;
 
-/// A counter above this value was advanced by a forged agent id, which earlier releases accepted. Such a counter is
-/// reset to a value derived from the clock.
+/// Threshold above which an id counter is considered corrupt. Earlier releases let a forged agent id advance the
+/// counter that far. A corrupt counter is reset to a value derived from the clock.
 const LOST: u64 = 1 << 62;
 
 /// The cluster's id, and the counters from which new ids are numbered.
@@ -43,7 +44,8 @@ impl Ids {
         number.is_some_and(|number| number >= end_of_numbers(now, self.counters.next_framework))
     }
 
-    /// Returns whether this cluster cannot have issued the agent id.
+    /// Returns whether the agent id must be forged: it does not have this cluster's format, or its number is too high
+    /// to have been issued.
     pub(crate) fn is_invented_agent(&self, now: Now, id: &AgentId) -> bool {
         // Accept only the canonical spelling of the number. Otherwise `S7` and `S007` would be two agents with the same
         // number.
@@ -114,12 +116,14 @@ impl Master {
     }
 }
 
-/// Returns the lowest id number that this cluster cannot have issued yet.
+/// Returns the number from which on an agent or framework id counts as forged. `next` is the id counter. Genuine ids
+/// can be above the counter if the registry was restored from an older backup.
 fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }
 
-/// Returns the Unix time in milliseconds. After a restore, the id counters continue from this number.
+/// Returns the Unix time in milliseconds. After the registry is restored from a backup, the id counters continue from
+/// this number, so that ids issued after the backup are not issued again.
 fn number_of_clock(now: Now) -> u64 {
     u64::try_from(now.unix_ns).unwrap_or_default() / 1_000_000
 }

@@ -242,7 +242,7 @@ impl Master {
         }
     }
 
-    /// Updates the API view with the task's state and its newest status.
+    /// Updates the API view (the copy of the state that serves reads) with the task's state and its newest status.
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {

@@ -25,8 +25,9 @@ use crate::timers::Timer;
 /// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
 const ORDINARY_BYTES: usize = 640;
 
-/// Maximum total bytes by which a framework's outstanding offers may exceed [`ORDINARY_BYTES`] each. An agent's
-/// description can take 128 KiB, and offers of hundreds of such agents would overflow the framework's send queue.
+/// Limit on the size of a framework's outstanding offers, in bytes. Only the part of each offer beyond
+/// [`ORDINARY_BYTES`] counts. An offer can be large because an `AgentInfo` can take 128 KiB, and hundreds of such
+/// offers would overflow the framework's send queue.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
 /// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.
@@ -87,8 +88,8 @@ impl Master {
             if excess_bytes > 0
                 && framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
             {
-                // The framework already has too many bytes of large offers. Return the resources to the allocator as if
-                // the framework had declined the offer.
+                // This offer would take the framework's outstanding offers over their size limit. Return the resources
+                // to the allocator as if the framework had declined the offer.
                 let Allocation { framework, agent, resources, .. } = allocation;
                 self.allocator.offer_ended(now, &agent, &resources);
                 self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));

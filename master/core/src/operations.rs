@@ -38,9 +38,9 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 
 impl Master {
-    /// Applies an operation to the agent's total before the agent confirms it, and assigns its sequence position. The
-    /// caller must have checked the operation against `agent.total` and updated the allocator. Returns the registry
-    /// record to commit and the message to send afterwards.
+    /// Applies an operation to the agent's total resources before the agent confirms it, and gives the operation its
+    /// sequence number. The caller must have checked the operation against `agent.total` and updated the allocator.
+    /// Returns the registry record to commit and the message to send afterwards.
     pub(crate) fn begin_operation(
         &mut self,
         framework: Option<&FrameworkId>,

@@ -73,7 +73,7 @@ impl Output {
         self.effects.push_back(Effect::Reply { request, result, after });
     }
 
-    /// Queues an update of the API view.
+    /// Queues an update of the API view (the copy of the state that serves reads).
     pub(crate) fn view(&mut self, change: ViewChange) {
         self.effects.push_back(Effect::View(Box::new(change)));
     }

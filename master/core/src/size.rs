@@ -38,8 +38,9 @@ pub(crate) const AGENT_RESOURCES_BYTES_MAX: usize = 2 << 20;
 /// Maximum number of reservations and volumes on an agent. Each offer and task is compared with them.
 const AGENT_RESOURCES_MAX: usize = 2000;
 
-/// Maximum number of reservations and volumes of a top-level role's subtree on one agent. They outlive their framework,
-/// so one role could otherwise use up the agent's limit and block all other roles.
+/// Maximum number of reservations and volumes that one top-level role, with its subroles, may have on one agent.
+/// Without this limit, one role could use up [`AGENT_RESOURCES_MAX`] and block all other roles, even after its
+/// frameworks are gone.
 const ROLE_RESOURCES_MAX: usize = 500;
 
 /// Maximum size of the reservations and volumes of a top-level role's subtree on one agent, so that one role cannot use
@@ -68,7 +69,8 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Maximum work for parsing the resources of one call, counted in ranges and set items scanned.
+/// Limits the time for parsing the range and set resources of one call. Merging a resource into a list scans the ranges
+/// and set items that are already in the list; this is the maximum total number scanned.
 const VALUES_MAX: usize = 1_000_000;
 
 /// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
@@ -191,8 +193,9 @@ pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Resu
         resources_of_roles(&messages, measure)
     };
     match check(after, resource_bytes) {
-        // Earlier releases limited only the encoded length, so the agent may already exceed the memory-based limit.
-        // Apply the old limit to such an agent; otherwise every operation on it would fail.
+        // The agent's resources exceeded the limit even before this operation. That is possible because earlier
+        // releases measured their encoded length, not their memory use. Keep measuring the encoded length for such an
+        // agent; otherwise every operation on it would fail.
         Err(_) if check(before, resource_bytes).is_err() => check(after, Message::encoded_len),
         checked => checked,
     }
@@ -258,14 +261,14 @@ fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<()
 /// Fixed memory overhead of an agent, excluding its AgentInfo, reservations and volumes.
 const AGENT_BYTES: usize = 10 << 10;
 
-/// Memory overhead of one agent resource, for the copies in the allocator and the API view. The encoded resource can be
-/// as small as 20 bytes.
+/// Memory overhead of one agent resource, for the copies in the allocator and the API view (the copy of the state that
+/// serves reads). The encoded resource can be as small as 20 bytes.
 const RESOURCE_BYTES: usize = 800;
 
 /// Memory overhead of one range or set item.
 const VALUE_BYTES: usize = 200;
 
-/// Returns the memory that an agent is charged to its principal's budget, in bytes.
+/// Returns the number of bytes that an agent counts against the memory budget of its principal.
 pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -> usize {
     let memory = |resource: &v1::Resource| {
         RESOURCE_BYTES + VALUE_BYTES * value_count(resource) + resource_bytes(resource)
@@ -277,9 +280,9 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
     AGENT_BYTES + memory_of(info) + started.max(total)
 }
 
-/// Maximum number of ranges, mostly of ports, that a registering agent may report in its executors and in tasks that
-/// the master does not know. The limit bounds the cost of adding up their resources. Known tasks were checked at
-/// launch.
+/// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration. The limit bounds
+/// the cost of adding up their resources. Tasks that the master already knows do not count, because they were checked
+/// at launch.
 const USED_RANGES_MAX: usize = 5000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -310,8 +313,9 @@ pub(crate) fn registration(
         ));
     }
     agent_resources(&register.total_resources, Message::encoded_len)?;
-    // The agent may report frameworks that were admitted before the size of a FrameworkInfo was limited. If the
-    // registry has lost them, the master writes them to the log, so each must fit into a log entry.
+    // The master writes a reported `FrameworkInfo` to the log if the registry has lost that framework, so it must fit
+    // into a log entry. The usual, lower limit does not apply, because the framework may have subscribed before that
+    // limit existed.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > RETURNED_FRAMEWORK_BYTES_MAX {
         return Err(format!(
@@ -401,7 +405,7 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     ))
 }
 
-/// Returns the size of the task fields that the API view keeps.
+/// Returns the size of the task fields that the API view (the copy of the state that serves reads) keeps.
 pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
     fn length<M: Message>(part: Option<&M>) -> usize {
         part.map_or(0, Message::encoded_len)

@@ -23,8 +23,8 @@ use mezzo_types::FrameworkId;
 pub use framework::{CALL_TYPES, EVENT_TYPES, FrameworkCounts, OPERATION_TYPES};
 pub use operations::{OPERATION_STATES, OperationCounts};
 
-/// A counter that all copies of [`Statistics`] share. The statistics are copied after every round of the event loop,
-/// and the per-framework and per-kind counters are too numerous for that.
+/// A counter that all clones of [`Statistics`] share. `Statistics` is cloned after every iteration of the event loop,
+/// and copying all counters each time, such as those of every framework, would be too slow.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 

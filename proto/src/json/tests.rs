@@ -29,7 +29,7 @@ fn framework_refused(field: &str, message: &str) {
     refused::<FrameworkInfo>(&format!(r#"{{"user":"u","name":"n",{field}}}"#), message);
 }
 
-/// Whole messages as clients send them and as Mesos sends them.
+/// Tests with complete JSON messages, in the form in which clients and Mesos send them.
 mod vectors {
     use super::*;
 
@@ -141,7 +141,7 @@ mod vectors {
     }
 }
 
-/// Tests of the rules for reading.
+/// Tests of parsing JSON into messages.
 mod reading {
     use super::*;
 
@@ -353,7 +353,7 @@ mod reading {
     }
 }
 
-/// Tests of the rules for writing.
+/// Tests of serializing messages to JSON.
 mod writing {
     use super::*;
 
@@ -409,7 +409,8 @@ mod writing {
     }
 }
 
-/// An attacker could send millions of objects and lists with one element each, to waste spare capacity.
+/// A `Vec` with one element has capacity for four. An attacker could exploit that to waste memory, by sending millions
+/// of JSON objects and lists with one element each.
 #[test]
 fn large_tree_has_no_spare_capacity() {
     use super::tree::{Json, parse};

@@ -42,8 +42,8 @@ impl Fields<'_> {
         value.write(self.name(name));
     }
 
-    /// Writes the result of a getter that applies the schema's default: a `&str`, a number or a
-    /// bool.
+    /// Writes a string, number or bool field. `value` comes from the field's generated getter, which returns the
+    /// default from the `.proto` file if the field is unset.
     pub fn text_or_number<T: WriteValue>(&mut self, name: &str, value: T) {
         value.write(self.name(name));
     }
@@ -149,7 +149,8 @@ impl WriteValue for f64 {
         if self.is_finite() {
             scalar(self, out);
         } else if self.is_nan() {
-            // Mesos aborts when it has to write NaN. No valid message contains NaN.
+            // JSON has no NaN, so write it as a string. There is no Mesos format to match, because Mesos aborts in this
+            // case. No valid message contains NaN.
             scalar("NaN", out);
         } else {
             scalar(if *self > 0.0 { "Infinity" } else { "-Infinity" }, out);

@@ -21,7 +21,7 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// Bytes as Google's implementation writes them from Mesos' own `.proto` files.
+/// Tests with messages that Google's protobuf library encoded from Mesos' own `.proto` files.
 mod vectors {
     use super::*;
 

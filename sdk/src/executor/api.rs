@@ -1,4 +1,4 @@
-//! The executor API on the wire.
+//! Adapts the executor API to the generic connection code in the module `link`.
 
 use std::time::Duration;
 

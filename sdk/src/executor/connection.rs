@@ -32,7 +32,7 @@ pub(crate) struct Subscribed {
     event: ExecutorEvent,
 }
 
-/// Subscribes, sending the unacknowledged tasks and updates from the ledger.
+/// Subscribes. The SUBSCRIBE call includes the unacknowledged tasks and status updates from `ledger`.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
     identity: &Identity,
@@ -135,7 +135,7 @@ impl Connection {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
                 () = self.events.closed() => return SessionEnd::Unwanted,
-                // Cancel-safe: a tick is taken only when it is returned.
+                // Cancel-safe: if another branch completes first, no tick of the interval is lost.
                 _ = heartbeat.tick() => {
                     session.enqueue("HEARTBEAT", self.identity.call(call::Type::Heartbeat));
                     continue;
@@ -170,8 +170,8 @@ impl Connection {
         }
     }
 
-    /// Records launches and acknowledgements in the ledger, then queues the event for the
-    /// application.
+    /// Updates the list of unacknowledged tasks and status updates for a launch or an acknowledgement, then queues the
+    /// event for the application.
     fn forward(&self, event: ExecutorEvent) -> Option<SessionEnd> {
         let permit = match self.events.try_reserve() {
             Ok(permit) => permit,

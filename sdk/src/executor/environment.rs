@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::v1;
 
-/// Defaults for variables that are not set.
+/// Defaults for environment variables that the agent did not set.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -37,13 +37,13 @@ pub enum EnvironmentError {
     /// A required variable is not set.
     #[error("{name} is not set; an executor must be started by an agent")]
     Missing {
-        /// The variable.
+        /// Name of the environment variable.
         name: &'static str,
     },
     /// A variable has an invalid value.
     #[error("{name} is {value:?}: {problem}")]
     Invalid {
-        /// The variable.
+        /// Name of the environment variable.
         name: &'static str,
         /// The variable's value.
         value: String,

@@ -11,9 +11,9 @@ pub enum ExecutorEvent {
     Subscribed {
         /// The executor as the framework described it.
         executor: v1::ExecutorInfo,
-        /// The framework.
+        /// The framework that the executor belongs to.
         framework: v1::FrameworkInfo,
-        /// The agent.
+        /// The agent that the executor runs on.
         agent: v1::AgentInfo,
         /// The container that the executor runs in.
         container_id: Option<v1::ContainerId>,
@@ -53,7 +53,7 @@ pub enum ExecutorEvent {
 pub(crate) enum Received {
     Event(ExecutorEvent),
     Heartbeat,
-    /// The subscription is over.
+    /// The agent sent an ERROR event with this message, which ends the subscription.
     Error(String),
     /// The event has an unknown type, or lacks the field that its type requires.
     Unintelligible,

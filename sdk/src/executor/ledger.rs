@@ -39,7 +39,7 @@ impl Ledger {
             .extend(tasks.into_iter().map(|task| (task.task_id.value.clone(), task)));
     }
 
-    /// Records an update. Returns false if the ledger is full.
+    /// Records a status update until the agent acknowledges it. Returns false if too many updates are unacknowledged.
     pub(crate) fn updated(&self, status: v1::TaskStatus) -> bool {
         let mut entries = self.entries();
         let room = entries.updates.len() < MAX_UPDATES;
@@ -78,8 +78,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the updates added since the latest SUBSCRIBE was built, and marks them as sent. Call
-    /// this once that subscription is established.
+    /// Returns the status updates that were added after the latest SUBSCRIBE call was built, and marks them as sent.
+    /// That call did not include them, so send them once the agent has confirmed the subscription.
     pub(crate) fn unsent(&self) -> Vec<v1::TaskStatus> {
         let mut entries = self.entries();
         let unsent = entries.updates.iter_mut().filter(|entry| !entry.sent);

@@ -51,7 +51,7 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// The reason why a link ended.
+/// The reason why a subscription's connection ended.
 #[derive(Debug)]
 pub(crate) enum Broken {
     /// The connection was lost. Reconnecting may succeed.

@@ -18,13 +18,15 @@ use crate::v1::master::{Call, call};
 /// Timeout for a subscription. It is long because a master answers only after its log has committed the subscription.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A shorter timeout, used when there are other candidates to try.
+/// Timeout for a subscription if there are other servers to try. It is shorter, so that a hung server delays the search
+/// less.
 const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 
 /// Timeout for probing a leader that ZooKeeper announces, and the delay between probes.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Disables the backoff of the leader search, because the callers have their own backoff.
+/// Disables the pauses between attempts to find the leading master, because the scheduler and executor connections have
+/// their own backoff.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 
 /// The reason why one server did not accept the subscription.
@@ -38,7 +40,7 @@ pub(super) enum OpenError {
 /// An established subscription.
 pub(crate) struct Opened<A: Api> {
     pub(crate) link: Link<A>,
-    /// The first event.
+    /// The first event that the server sent on this subscription.
     pub(crate) first: A::Event,
     pub(crate) target: Target,
 }
@@ -118,7 +120,7 @@ impl Finder {
     pub(crate) async fn moved(&self) {
         loop {
             let named = self.detector.moved(self.subscribed.as_ref(), self.doubted.as_ref()).await;
-            // The entry in ZooKeeper may be wrong, so probe the master.
+            // ZooKeeper may name a master that is not the leader, so check below that this master answers calls.
             let named = self.detector.target(&named);
             // Skip the probe over HTTP: Mesos masters do not support gRPC.
             let is_asked = Encoding::of(self.transport).is_none();

@@ -1,4 +1,5 @@
-//! The link over gRPC: one stream each way.
+//! A subscription's connection over gRPC: one stream of calls to the server, and one stream of events and responses
+//! from it.
 
 use mezzo_replicated_log_election::{Address, LEADER_METADATA, MASTER_PORT};
 use tokio::sync::mpsc;

@@ -1,5 +1,5 @@
-//! The link over Mesos' HTTP API: one connection for the stream of events, one for calls, which are
-//! sent one after the other so that they arrive in order.
+//! A subscription over Mesos' HTTP API. It uses one connection for the stream of events, and another for calls. Calls
+//! are sent one after the other, so that they arrive in order.
 
 use std::time::Duration;
 
@@ -125,8 +125,8 @@ fn closed<A: Api>() -> Broken {
     Broken::Lost(format!("the {} closed the stream", A::SERVER))
 }
 
-/// Posts queued calls in order and forwards the results. A call that gets no response ends the
-/// link, because the server may or may not have acted on it.
+/// Posts queued calls in order and forwards the results. A call that gets no response ends the connection, because the
+/// server may or may not have acted on it.
 async fn post_all<A: Api>(
     peer: Peer,
     stream_id: Option<HeaderValue>,

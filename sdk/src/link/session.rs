@@ -1,4 +1,4 @@
-//! Tracks the pending calls and the heartbeats of a link.
+//! Tracks the pending calls and the heartbeats of a subscription's connection.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -40,19 +40,19 @@ struct Pending<A: Api> {
 /// The result of [`Session::step`].
 pub(crate) enum Step<A: Api> {
     Event(A::Event),
-    /// The server answered a call that has an [`Api::Note`].
+    /// The server answered a call for which the SDK kept context, an [`Api::Note`], so that it can act on the result.
     Answered {
         note: A::Note,
         accepted: bool,
     },
 }
 
-/// An active link. Dropping the session drops the reply channels, so unanswered calls fail as
-/// disconnected.
+/// The state of one connection to the server. Dropping the session drops the reply channels, so unanswered calls fail
+/// as disconnected.
 pub(crate) struct Session<A: Api> {
     link: Link<A>,
     pending: HashMap<u64, Pending<A>>,
-    /// The SDK's own calls, which are sent before the application's calls.
+    /// Calls that the SDK generates itself, such as heartbeats. They are sent before the application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
     queued: Option<Numbered<A>>,
     sequence: u64,

@@ -11,7 +11,7 @@ use crate::v1::agent::FileChunk;
 pub struct FileRequest {
     /// The task's framework.
     pub framework_id: v1::FrameworkId,
-    /// The task.
+    /// The task whose sandbox contains the file.
     pub task_id: v1::TaskId,
     /// Path of the file relative to the sandbox, such as `stdout`.
     pub path: String,

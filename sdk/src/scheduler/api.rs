@@ -1,4 +1,4 @@
-//! The scheduler API on the wire.
+//! Adapts the scheduler API to the generic connection code in the module `link`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) struct Api;
 pub(crate) enum Note {
     Teardown,
     UpdateFramework(Box<call::UpdateFramework>),
-    /// An empty list means all roles.
+    /// A SUPPRESS call for these roles. An empty list means all roles.
     Suppress(Vec<String>),
     Revive(Vec<String>),
 }

@@ -60,7 +60,7 @@ pub enum Event {
 pub(crate) enum Received {
     Event(Event),
     Heartbeat,
-    /// The subscription is over.
+    /// The master sent an ERROR event with this message, which ends the subscription.
     Error(String),
     /// The event has an unknown type, or lacks the field that its type requires.
     Unintelligible,

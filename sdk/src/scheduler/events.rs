@@ -67,8 +67,8 @@ impl Events {
             return Err(ended.clone());
         }
         if let Some(call) = &self.pending_ack {
-            // Do not wait for the response: if the acknowledgement is lost, the update is resent.
-            // Queueing can be cancelled, so clear the call only afterwards.
+            // Do not wait for the master's response: if the acknowledgement is lost, the agent resends the update. This
+            // future may be dropped while it waits for room in the queue, so clear `pending_ack` only afterwards.
             self.calls.queue(call.clone()).await;
             self.pending_ack = None;
         }

@@ -31,7 +31,7 @@ pub(crate) struct Reconciliation {
 }
 
 impl Reconciliation {
-    /// Returns `None` if `tasks` is empty.
+    /// Starts a reconciliation of `tasks`, with the first request due at `now`. Returns `None` if `tasks` is empty.
     pub(crate) fn of(
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
         now: Instant,

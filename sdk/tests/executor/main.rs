@@ -1,4 +1,4 @@
-//! The subscription of an executor against a scripted agent.
+//! Tests of an executor's subscription, run against a fake agent.
 
 mod fake_agent;
 

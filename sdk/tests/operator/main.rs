@@ -195,8 +195,9 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     let calls = asked.lock().unwrap().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
     let seen = BTreeSet::from_iter(calls.iter().map(kind));
-    // Skip UNKNOWN. 14 to 16 and 21 are older names of the container calls. 17 to 19 stream a
-    // container's input and output, which the agent does not support yet.
+    // Every call type must have been sent, except UNKNOWN (0) and the types in `without`. Types 14 to 16 and 21 are
+    // older names of the container calls. Types 17 to 19 stream a container's input and output, which the agent does
+    // not support yet.
     let without = [14, 15, 16, 17, 18, 19, 21];
     let all = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
     let all = BTreeSet::from_iter(all.filter(|number| !without.contains(number)));

@@ -1,4 +1,4 @@
-//! The subscription against a scripted master.
+//! Tests of a scheduler's subscription, run against a fake master.
 
 mod fake_master;
 #[path = "../../examples/hello.rs"]

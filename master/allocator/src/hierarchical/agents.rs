@@ -57,7 +57,8 @@ impl Agents {
         AgentNo(self.books.insert(Agent::new(id, whole, options)) as u32)
     }
 
-    /// Interns `total`, so that agents with equal totals share one value.
+    /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. Resources with disk
+    /// details are never shared, because equal disks can still differ in their path or creator.
     pub(super) fn kind(&mut self, total: Resources) -> Arc<FreeResources> {
         if has_uncompared_fields(&total) {
             return Arc::new(FreeResources::new(total));
@@ -96,10 +97,11 @@ pub(super) struct Agent {
     pub(super) options: AgentOptions,
     /// False if the agent is deactivated: it keeps its allocations but is not offered.
     pub(super) active: bool,
-    /// The agent's contribution to the cluster's free resources, against which quota guarantees are checked.
+    /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
+    /// unmet quota guarantees.
     pub(super) counted_free: Amounts,
-    /// The agent's total resources. They are stored as `FreeResources` so that they can be copied to `left` when
-    /// nothing is allocated.
+    /// The agent's total resources. They have the same type as the free resources in `left`, so that `left` can be a
+    /// plain copy of this field while nothing is allocated.
     whole: Arc<FreeResources>,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
@@ -115,7 +117,8 @@ pub(super) struct FreeResources {
     pub(super) amounts: Amounts,
     /// The unreserved, non-revocable part, to which quotas apply.
     pub(super) open: Amounts,
-    /// True if nothing is reserved, revocable or shared, so that every client may use all of these resources.
+    /// True if nothing is reserved, revocable or shared, so that every client (a framework in a role) may use all of
+    /// these resources.
     pub(super) plain: bool,
 }
 
@@ -191,8 +194,8 @@ impl Agent {
         }
     }
 
-    /// Returns the amounts that `resources` add to the client's share. A shared volume counts once, however many of the
-    /// client's tasks use it.
+    /// Returns the amounts by which allocating `resources` would raise the client's dominant share. A shared volume
+    /// counts only once, even if several of the client's tasks use it. A client is a framework in a role.
     pub(super) fn counted(&self, client: NodeId, resources: &Resources) -> Amounts {
         match self.held_by(client) {
             Some(held) => {
@@ -202,14 +205,15 @@ impl Agent {
         }
     }
 
-    /// Allocates all free resources to the client; none of them may be reserved, revocable or shared. Returns their
-    /// amounts and whether this is the client's first allocation on the agent.
+    /// Allocates all free resources to the client (a framework in a role); none of them may be reserved, revocable or
+    /// shared. Returns their amounts and whether this is the client's first allocation on the agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
         let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.left);
         (amounts, self.hold(client, resources))
     }
 
-    /// Allocates resources to the client. Returns whether this is its first allocation on the agent.
+    /// Allocates resources to the client (a framework in a role). Returns whether this is its first allocation on the
+    /// agent.
     pub(super) fn take(&mut self, client: NodeId, resources: &Resources) -> bool {
         let new = self.hold(client, resources.clone());
         self.recompute();
@@ -229,8 +233,8 @@ impl Agent {
         }
     }
 
-    /// Releases resources. Returns whether the client now holds nothing on the agent, or `None` if it did not hold all
-    /// of `resources`.
+    /// Releases resources. Returns whether the client (a framework in a role) now holds nothing on the agent, or `None`
+    /// if it did not hold all of `resources`.
     pub(super) fn give_back(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
         let at = self.held.iter().position(|(holder, _)| *holder == client)?;
         let rest = self.held[at].1.checked_sub(resources)?;
@@ -264,7 +268,7 @@ impl Agent {
         any
     }
 
-    /// Applies conversions to the client's allocation and to the total.
+    /// Applies conversions to the client's allocation and to the total. A client is a framework in a role.
     pub(super) fn convert_held(
         &mut self,
         client: NodeId,
@@ -279,13 +283,15 @@ impl Agent {
             Some(at) => self.held[at].1 = converted,
             None => {}
         }
-        // A volume that no longer exists does not count as offered.
+        // The conversion may have destroyed a shared volume. Remove it from `lent`, the shared volumes that are in an
+        // offer.
         self.lent = self.lent.filter(|lent| total.contains_resource(lent));
         self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())
     }
 
-    /// Applies conversions to the free resources and to the total.
+    /// Applies conversions, such as a new reservation, to the agent's total resources. Fails if the conversions consume
+    /// resources that are not free.
     pub(super) fn convert_left(&mut self, steps: &[Conversion]) -> Result<(), ConversionError> {
         self.left.resources.convert(steps)?;
         let total = self.total().convert(steps)?;

@@ -136,10 +136,11 @@ impl Weight {
     }
 }
 
-/// The cluster's total resources, which are the denominator of shares.
+/// The cluster's total resources. A role's share of a resource is the amount that it holds divided by this total.
 ///
-/// Floating-point division rounds identically on every machine, and equal fractions give equal results while totals are
-/// below 2^53 thousandths. The order of two roles therefore does not depend on the order of additions.
+/// Shares are deterministic although they are floating-point numbers. Amounts are added as integers, and only the final
+/// division is rounded. It rounds identically on every machine, and equal fractions give equal results while totals are
+/// below 2^53 thousandths.
 #[derive(Debug)]
 pub(super) struct Cluster {
     total: Amounts,

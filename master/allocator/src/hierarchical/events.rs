@@ -127,8 +127,9 @@ impl Allocator for HierarchicalAllocator {
                 }
             }
         }
-        // The agent's resources no longer count against any quota, so more may be offered. This call has no `now`; time
-        // zero is in the past, which schedules the pass immediately.
+        // The removed agent's resources no longer count against any quota, so other agents may now be offered. This
+        // method is not given the current time. Pass time zero, which is in the past, so that the next allocation pass
+        // is due immediately.
         self.wake(Now::default());
     }
 

@@ -95,7 +95,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Groups the agents with free resources by the reason why they are not offered to the client.
+    /// Groups the agents with free resources by the reason why they are not offered to the client (a framework in a
+    /// role).
     fn verdicts(&self, id: NodeId, client: &Client, agents: &[(AgentNo, &Agent)]) -> Vec<Verdict> {
         let Some(preferences) = &client.preferences else { return Vec::new() };
         let mut verdicts = Vec::<Verdict>::new();
@@ -125,7 +126,7 @@ impl HierarchicalAllocator {
         verdicts
     }
 
-    /// Returns the position in the allocation order of each client that wants offers.
+    /// Returns the position in the allocation order of each client (a framework in a role) that wants offers.
     fn turns(&self) -> BTreeMap<NodeId, u64> {
         let mut turns = BTreeMap::new();
         let _: ControlFlow<()> = self.tree.visit(ROOT, |client, _| {

@@ -13,23 +13,24 @@ use mezzo_types::Now;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// At most one agent per `SHARE` agents is held back at a time. A cluster with fewer agents may still hold back one
-/// agent.
+/// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in every `SHARE`
+/// agents. A cluster with fewer than `SHARE` agents may still hold back one agent.
 const SHARE: usize = 20;
 
 /// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without a cooldown, a
 /// framework whose minimum is never met would block the only agent of a small cluster.
 const COOLDOWN: u32 = 9;
 
-/// Clients that wait for large offers, and the agents held back for them.
+/// Clients (frameworks in roles) that wait for large offers, and the agents held back for them.
 #[derive(Default)]
 pub(super) struct HoldBack {
     /// Time that a framework waits before an agent is held back for it, and also the maximum time that the agent stays
     /// held back. `None` disables holding back.
     limit: Option<Duration>,
-    /// Monotonic time at which each client started waiting.
+    /// Monotonic time at which each client (a framework in a role) started waiting.
     waiting: BTreeMap<NodeId, u64>,
-    /// Agents that are held back, each with the client that it is held for and the time at which it is released.
+    /// Agents that are held back, each with the client (a framework in a role) that it is held for and the time at
+    /// which it is released.
     kept: BTreeMap<AgentNo, (NodeId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
     cooldowns: BTreeMap<AgentNo, u64>,
@@ -40,8 +41,8 @@ impl HoldBack {
         HoldBack { limit, ..HoldBack::default() }
     }
 
-    /// Records that the client was skipped because too little is free on an agent whose total would suffice. Returns
-    /// whether the agent is now held back for the client.
+    /// Records that the client (a framework in a role) was skipped because too little is free on an agent whose total
+    /// would suffice. Returns whether the agent is now held back for the client.
     pub(super) fn record_shortfall(
         &mut self,
         now: Now,
@@ -63,12 +64,13 @@ impl HoldBack {
         keeps
     }
 
-    /// Returns the client for which the agent is held back.
+    /// Returns the client (a framework in a role) for which the agent is held back.
     pub(super) fn keeps(&self, agent: AgentNo) -> Option<NodeId> {
         self.kept.get(&agent).map(|(client, _)| *client)
     }
 
-    /// Ends the client's wait for a large offer. Returns the agent that was held back for the client, if any.
+    /// Ends the client's wait for a large offer. Returns the agent that was held back for the client (a framework in a
+    /// role), if any.
     pub(super) fn end(&mut self, client: NodeId) -> Option<AgentNo> {
         self.waiting.remove(&client)?;
         let agent = self.kept.iter().find(|(_, (other, _))| *other == client)?;

@@ -75,7 +75,7 @@ mod tests {
         let offer = offer_cache.allocated(&"eng".into(), &bare);
         assert_eq!(offer, bare.allocate("eng"));
         assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), bare.clone())]);
-        // Several roles, and resources without a role.
+        // `by_role` splits resources that have different allocation roles, and puts resources without a role under `*`.
         let one = Resources::parse("cpus:1", "*").unwrap();
         let mixed = offer + one.allocate("ops") + one.clone();
         let parts = [("eng".into(), bare), ("ops".into(), one.clone()), ("*".into(), one)];

@@ -1,4 +1,5 @@
-//! The allocation pass: offers each agent in the work queue to the first eligible client in the allocation order.
+//! The allocation pass: offers each agent in the work queue to the first eligible client (a framework in a role) in the
+//! allocation order.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,11 +21,11 @@ use crate::{Allocation, Capabilities, Obstacle};
 /// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a large cluster is
 /// entirely free. The next pass is due immediately if work remains.
 const OFFERS: usize = 1024;
-/// Maximum number of (agent, framework) pairs that one pass checks, which also keeps passes short. A framework whose
-/// constraints have regular expressions counts more than once.
+/// Maximum number of (agent, framework) pairs that one allocation pass checks, so that a pass stays short. A check
+/// counts as several checks if the framework's offer constraints have regular expressions.
 const CHECKS: usize = 16 * 1024;
 
-/// The client chosen for an agent, and the resources that it gets.
+/// The client (a framework in a role) chosen for an agent, and the resources that it gets.
 struct Pick {
     client: NodeId,
     /// The resources to offer; `None` means all free resources of the agent.
@@ -58,7 +59,7 @@ impl HierarchicalAllocator {
             while let Some(pick) = self.pick(now, number, &mut among, &mut checks) {
                 self.end_hold_back(pick.client);
                 offers.extend(self.grant(number, pick));
-                // Update the agent's free resources before choosing the next client for it.
+                // Update the agent's free resources before choosing the next client (a framework in a role) for it.
                 self.reindex(number);
                 if self.quotas.has_turned() {
                     self.follow_quotas();
@@ -67,8 +68,8 @@ impl HierarchicalAllocator {
         }
         self.quotas.allow_more();
         self.due = None;
-        // If this pass left work in the queue, run the next pass immediately. Otherwise, agents that `wake` queues
-        // below wait for the normal interval between passes.
+        // If agents are left in the work queue, the next allocation pass is due immediately. Test this before calling
+        // `wake`: the agents that `wake` adds to the queue should wait for the normal interval between passes.
         if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
@@ -76,8 +77,8 @@ impl HierarchicalAllocator {
         offers
     }
 
-    /// Returns the first client in the allocation order that can be offered resources of the agent. A non-empty `among`
-    /// restricts the search to those subtrees.
+    /// Chooses the client (a framework in a role) that is offered the agent's resources: the first client in the
+    /// allocation order that can take them. If `among` lists nodes of the role tree, only their subtrees are searched.
     fn pick(
         &mut self,
         now: Now,
@@ -139,8 +140,9 @@ impl HierarchicalAllocator {
             self.quotas.withhold(number, &agent.left().open);
         }
         limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
-        // If a client was skipped because its minimum offer size exceeds the free resources, try to hold the agent back
-        // for that client.
+        // `patient` lists the clients (frameworks in roles) that were skipped because the agent has less free than
+        // their minimum offer size. If one of them has waited long enough, hold the agent back: offer it to no other
+        // framework until enough is free.
         let agents = self.numbers.len();
         let mut patient = patient.into_iter().filter(|_| kept.is_none());
         if patient.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
@@ -164,9 +166,10 @@ impl HierarchicalAllocator {
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
 
-    /// Returns whether the search for a client can stop, because neither this client nor any later client can get
-    /// resources of the agent. That requires two things: the client's role has reached its quota limit (such roles sort
-    /// last), and quotas apply to all free resources of the agent.
+    /// Returns whether the search for a client (a framework in a role) to offer the agent to can stop at `client`. That
+    /// is the case if the role of `client` has reached its quota limit: such roles sort last, so all remaining roles
+    /// are at their limits too. The shortcut applies only if quotas cover all free resources of the agent, and no
+    /// framework has its own minimum offer size.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0
@@ -174,7 +177,8 @@ impl HierarchicalAllocator {
             && self.quotas.quota_priority(client.top) == QuotaPriority::Full
     }
 
-    /// Returns the agent's free resources that the client's role, capabilities and quota allow.
+    /// Returns the agent's free resources that the client's role, capabilities and quota allow. A client is a framework
+    /// in a role.
     pub(super) fn eligible<'a>(
         &self,
         agent: &Agent,
@@ -206,7 +210,8 @@ impl HierarchicalAllocator {
         eligible
     }
 
-    /// Returns why the eligible resources cannot be offered to the client, or `None` if they can.
+    /// Returns why the eligible resources cannot be offered to the client (a framework in a role), or `None` if they
+    /// can.
     pub(super) fn obstacle(
         &self,
         number: AgentNo,
@@ -265,7 +270,7 @@ impl HierarchicalAllocator {
     }
 }
 
-/// The resources of an agent that a client's role, capabilities and quota allow.
+/// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
 pub(super) struct Eligible<'a> {
     role: &'a Arc<str>,
     capabilities: Capabilities,

@@ -43,8 +43,8 @@ impl Preferences {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns the cost of matching the constraints' regular expressions. The unit is the cost of checking one agent
-    /// for one framework without expressions.
+    /// Returns the extra work of matching the constraints' regular expressions against one agent. One unit of work is
+    /// the check whether one agent can be offered to a framework that has no regular expressions.
     pub(super) fn extra_work(&self) -> usize {
         self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
     }
@@ -56,8 +56,9 @@ impl Preferences {
     }
 }
 
-/// Returns whether an offer is large enough: it is not empty, and it covers one of the alternatives in `minimum`, if
-/// there are any. `anything` is true for a non-empty offer; the flag is needed because an alternative can be all zeros.
+/// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists alternatives, of which the offer
+/// must cover one; an empty list means no minimum. `anything` is false for an empty offer. An empty offer never
+/// suffices, even if an alternative is all zeros.
 pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], anything: bool) -> bool {
     anything && (minimum.is_empty() || minimum.iter().any(|least| amounts.covers(least)))
 }

@@ -94,7 +94,7 @@ impl RoleQuota {
         };
     }
 
-    /// Returns whether the role can consume `least` more without exceeding its limit.
+    /// Returns whether the role can be allocated the additional amounts `least` without exceeding its quota limit.
     fn has_room(&self, least: &Amounts) -> bool {
         least.iter().all(|(name, least)| self.left(&name).is_none_or(|left| left >= least))
     }
@@ -115,13 +115,15 @@ struct Awaited {
 /// Agents whose resources were not offered, in order to keep enough free for quota guarantees.
 #[derive(Default)]
 struct Withheld {
-    /// Agents that need no new visit: nothing that could release their withheld resources has changed since the last
-    /// visit.
+    /// Agents whose resources must still be withheld for quota guarantees, because nothing relevant has changed since
+    /// an allocation pass last checked them.
     seen: BTreeSet<AgentNo>,
-    /// Agents to revisit, round-robin from `next`.
+    /// Agents whose withheld resources may have become offerable, so that an allocation pass must check them again.
+    /// They are taken round-robin, starting at `next`.
     unseen: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// Number of agents that may still be put back into the work queue before the next allocation pass.
+    /// Number of withheld agents that may still be put back into the work queue. It is reset after each allocation
+    /// pass, and keeps the next pass short.
     allowed: usize,
     /// Names of the withheld resources.
     names: SmallVec<[ResourceName; 2]>,
@@ -142,7 +144,8 @@ impl Withheld {
         self.seen.insert(agent);
     }
 
-    /// Returns the next agents to revisit; empty once all were visited.
+    /// Takes up to `allowed` withheld agents for the next allocation pass to check again. Returns an empty list if no
+    /// agent needs another check.
     fn next(&mut self) -> Vec<AgentNo> {
         let around = self.unseen.range(self.next..).chain(self.unseen.range(..self.next));
         let some = Vec::from_iter(around.take(self.allowed).copied());
@@ -195,7 +198,8 @@ impl Quotas {
         self.books.get(&role).map(|book| &book.consumed)
     }
 
-    /// Replaces the quota of a role. `consumed` is used only if the role had no quota before.
+    /// Sets or replaces the quota of a role. `consumed` is the role's current consumption. It is ignored if the role
+    /// already had a quota, because the consumption is then tracked already.
     pub(super) fn set(&mut self, role: NodeId, quota: Quota, consumed: Amounts) {
         let consumed = self.drop(role).map_or(consumed, |before| before.consumed);
         self.books.insert(role, RoleQuota::new(quota, consumed));
@@ -259,7 +263,8 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.change(role, |book| book.consumed.add(&amounts));
         }
-        // Reservations count towards guarantees, so less may have to be withheld now.
+        // A reservation fulfils part of its role's quota guarantee. Fewer free resources may have to be withheld for
+        // that guarantee now, so check the withheld agents again.
         self.headroom.relax();
     }
 
@@ -286,7 +291,8 @@ impl Quotas {
         total.iter().filter_map(amount).collect()
     }
 
-    /// Counts the last known reservations of an agent that has not reregistered yet.
+    /// Records an agent that has not reregistered since the master failover, and counts the reservations in its last
+    /// known `total` towards quotas.
     pub(super) fn wait_for(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
         self.settle(&agent, tree);
         self.reserve(&total, tree);
@@ -327,8 +333,8 @@ impl Quotas {
         }
     }
 
-    /// Stops counting the last known usage of an agent from before the failover, because the agent reregistered or was
-    /// removed.
+    /// Undoes `wait_for` when the agent reregisters or is removed: its reservations and allocations from before the
+    /// master failover stop counting towards quotas.
     pub(super) fn settle(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(Awaited { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
@@ -439,7 +445,7 @@ impl Quotas {
         }
     }
 
-    /// Returns whether the role can consume `least` more without exceeding its limit.
+    /// Returns whether the role can be allocated the additional amounts `least` without exceeding its quota limit.
     pub(super) fn has_room(&self, role: NodeId, least: &Amounts) -> bool {
         self.books.get(&role).is_none_or(|book| book.has_room(least))
     }
@@ -449,22 +455,24 @@ impl Quotas {
         self.headroom.forget(agent);
     }
 
-    /// Returns agents whose resources were withheld for guarantees and may be offered now. The list is empty while the
-    /// guarantees still need all withheld resources. That is common, because freed resources are usually reallocated
-    /// immediately.
+    /// Returns agents to put back into the work queue, because resources that were withheld on them for quota
+    /// guarantees may be offered now. The list is often empty even after resources were freed: these are usually
+    /// allocated again at once, so the guarantees still need everything that is withheld.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// Resets the limit on the agents that `woken` may return. Called after each allocation pass.
+    /// Allows `woken` to return another batch of up to `WOKEN_PER_PASS` withheld agents. Called after each allocation
+    /// pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }
 
-    /// Compares the running totals with recomputed values. The caller computes `consumed` and `free` from the
-    /// registered agents; this method adds the consumption on agents that have not reregistered since the failover.
+    /// Checks the incrementally updated quota sums against values computed from scratch. The caller computes `consumed`
+    /// (per role) and `free` from the registered agents. This method adds the consumption on agents that have not
+    /// reregistered since the master failover.
     pub(super) fn check(
         &self,
         tree: &RoleTree,
@@ -515,7 +523,7 @@ fn reserved_for(resource: &Resource) -> Option<&str> {
     resource.reservation_role().filter(|_| !resource.revocable)
 }
 
-/// Returns whether the resource is indivisible.
+/// Returns whether the resource can only be offered whole: a persistent volume, or a disk whose source is not `PATH`.
 fn is_whole(resource: &Resource) -> bool {
     let disk = resource.disk.as_ref();
     disk.is_some_and(|disk| {

@@ -1,4 +1,4 @@
-//! Refusals (decline filters) by client and agent.
+//! Refusals (decline filters) by client (a framework in a role) and agent.
 //!
 //! A refusal blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
 //! not blocked. Every client can have refusals on every agent, so a refusal is kept small and shares its resource list
@@ -12,8 +12,8 @@ use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// Maximum refusals of one client on one agent. This bounds the cost of a framework that keeps declining different
-/// combinations. The refusal that expires first is evicted.
+/// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
+/// keeps declining different combinations. The decline filter that expires first is evicted.
 const PER_PAIR: usize = 8;
 
 struct Refusal {
@@ -26,11 +26,11 @@ struct Refusal {
 /// All decline filters that have not expired.
 #[derive(Default)]
 pub(super) struct Refusals {
-    /// Refusals indexed by agent, then sorted by client.
+    /// Decline filters indexed by agent, then sorted by client (a framework in a role).
     on: Vec<Vec<Refusal>>,
-    /// The earliest expiry time of a refusal, for each agent that has refusals.
+    /// The earliest expiry time of a decline filter, for each agent that has decline filters.
     ends: BTreeSet<(u64, AgentNo)>,
-    /// The agents on which each client has refusals.
+    /// The agents on which each client (a framework in a role) has decline filters.
     by: BTreeMap<NodeId, AgentSet>,
 }
 
@@ -69,14 +69,15 @@ impl Refusals {
         self.by.entry(client).or_default().insert(agent);
     }
 
-    /// Returns until when the client's refusals block the offer, or `None` if they do not block it.
+    /// Returns until when the client's decline filters block the offer, or `None` if they do not block it. A client is
+    /// a framework in a role.
     pub(super) fn blocks(&self, client: NodeId, agent: AgentNo, offer: &Resources) -> Option<u64> {
         let all = self.on.get(agent.at()).filter(|all| !all.is_empty())?;
         let own = all[of(all, client)].iter();
         own.filter(|refusal| refusal.refused.contains(offer)).map(|refusal| refusal.until).max()
     }
 
-    /// Removes expired refusals and returns their agents and clients.
+    /// Removes expired decline filters and returns their agents and clients (frameworks in roles).
     pub(super) fn expire(&mut self, now_ns: u64) -> Vec<(AgentNo, NodeId)> {
         let mut ended = Vec::new();
         while let Some(&(until, agent)) = self.ends.first()
@@ -119,7 +120,8 @@ impl Refusals {
         }
     }
 
-    /// Removes the agent from the client's entry in `by` if the client has no refusal left on that agent.
+    /// Updates `by`, the index of agents by client (a framework in a role): removes the agent from it if the client has
+    /// no decline filter left on that agent.
     fn settle(&mut self, client: NodeId, agent: AgentNo) {
         if self.on.get(agent.at()).is_some_and(|all| !of(all, client).is_empty()) {
             return;
@@ -132,7 +134,7 @@ impl Refusals {
         }
     }
 
-    /// Changes an agent's refusals and updates its earliest expiry.
+    /// Changes an agent's decline filters and updates its earliest expiry.
     fn change(&mut self, agent: AgentNo, change: impl FnOnce(&mut Vec<Refusal>)) {
         let Some(all) = self.on.get_mut(agent.at()) else { return };
         let first = |all: &[Refusal]| all.iter().map(|refusal| refusal.until).min();
@@ -148,7 +150,7 @@ impl Refusals {
     }
 }
 
-/// Returns the range of the client's refusals in an agent's list.
+/// Returns the range of the client's decline filters in an agent's list. A client is a framework in a role.
 fn of(all: &[Refusal], client: NodeId) -> std::ops::Range<usize> {
     let start = all.partition_point(|refusal| refusal.client < client);
     let own = all[start..].iter().take_while(|refusal| refusal.client == client);

@@ -51,9 +51,11 @@ pub(super) const ROOT: NodeId = NodeId(0);
 /// Name of the `own` node, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
 /// with a subrole.
 const OWN: &str = ".";
-/// Distance between the sort key (`place`) of a new first or last sibling and the key of its neighbour.
+/// Spacing of `place`, the integer that sorts sibling nodes by name. A new node whose name sorts first or last is put
+/// this far from its neighbour, which leaves room for later nodes in between.
 const STEP: u64 = 1 << 32;
-/// Minimum distance between sort keys after `make_room` has renumbered siblings, per renumbered sibling.
+/// Minimum spacing of sort keys (`place`) after renumbering: if `make_room` renumbers n sibling nodes, it leaves at
+/// least n * `GAP` between them.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -63,9 +65,9 @@ pub(super) struct Client {
     pub(super) role: Arc<str>,
     /// The top-level role, to which quotas apply.
     pub(super) top: NodeId,
-    /// Offer preferences; `None` while the client wants no offers.
+    /// Offer preferences; `None` while the client (a framework in a role) wants no offers.
     pub(super) preferences: Option<Preferences>,
-    /// Number of agents on which the client holds resources.
+    /// Number of agents on which the client (a framework in a role) holds resources.
     pub(super) spread: u32,
 }
 
@@ -90,20 +92,22 @@ struct Node {
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// Used only by [`Sorter::Random`]. `turn` is the virtual time at which this node is served next; `time` is the
-    /// virtual time at which a child of this node was last served.
+    /// State of [`Sorter::Random`], which draws a random time for each node on a virtual clock, and gives the next
+    /// offer to the sibling with the earliest time. `turn` is the time drawn for this node. `time` is the `turn` of the
+    /// child that got the latest offer.
     turn: f64,
     time: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
     quota_priority: QuotaPriority,
-    /// True for a top-level role with a quota, which stays in the tree even when empty.
+    /// True if the node must stay in the tree even when it has no children. Set for top-level roles that have a quota.
     kept: bool,
     /// All children by name, including those that want no offers.
     children: BTreeMap<Arc<str>, NodeId>,
     /// Children whose subtrees have a framework that wants offers, in allocation order.
     order: Siblings,
-    /// The node's key in its parent's `order`; `None` if no framework in its subtree wants offers. The key is not
-    /// updated while the node is alone in `order`, which saves most of the work in trees with few branches.
+    /// The rank under which this node is stored in its parent's `order`, the sorted list of children that want offers.
+    /// `None` if no framework in the node's subtree wants offers. The rank is not updated while the node is the only
+    /// entry of that list, which saves most of the work in trees with few branches.
     filed: Option<Rank>,
 }
 
@@ -151,7 +155,7 @@ impl RoleTree {
         tree
     }
 
-    /// Returns the client's node, creating it if necessary.
+    /// Returns the client's node, creating it if necessary. A client is a framework in a role.
     pub(super) fn client(&mut self, framework: &FrameworkId, role: &str) -> NodeId {
         if let Some(known) = self.find(framework, role) {
             return known;
@@ -197,7 +201,7 @@ impl RoleTree {
         self.prune(role);
     }
 
-    /// Returns the client of a leaf node.
+    /// Returns the client (a framework in a role) of a leaf node.
     pub(super) fn who(&self, node: NodeId) -> Option<&Client> {
         match &self.nodes.get(node.at())?.kind {
             Kind::Client(client) => Some(client),
@@ -240,7 +244,7 @@ impl RoleTree {
         }
     }
 
-    /// Sets the client's offer preferences. `None` excludes the client from allocation.
+    /// Sets the client's offer preferences. `None` excludes the client (a framework in a role) from allocation.
     pub(super) fn set_preferences(&mut self, client: NodeId, preferences: Option<Preferences>) {
         if let Kind::Client(client) = &mut self.nodes[client.at()].kind {
             client.preferences = preferences;
@@ -268,14 +272,15 @@ impl RoleTree {
         }
     }
 
-    /// Adds to the client's allocation. `new` is true if the client held nothing on that agent before.
+    /// Adds to the client's allocation. `new` is true if the client (a framework in a role) held nothing on that agent
+    /// before.
     pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         self.walk_up(client, |node| node.held.add(held));
     }
 
-    /// Like `charge`, but also records that the client was served, which affects the random order and breaks ties. Used
-    /// for allocations that `allocate` makes.
+    /// Like `charge`, but also records that the client (a framework in a role) was served, which affects the random
+    /// order and breaks ties. Used for allocations that `allocate` makes.
     pub(super) fn serve(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         if self.roles == Sorter::Random || self.frameworks == Sorter::Random {
@@ -287,7 +292,8 @@ impl RoleTree {
         });
     }
 
-    /// Subtracts from the client's allocation. `last` is true if the client holds nothing more on that agent.
+    /// Subtracts from the client's allocation. `last` is true if the client (a framework in a role) holds nothing more
+    /// on that agent.
     pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, last: bool) {
         self.spread(client, |spread| spread - u32::from(last));
         self.walk_up(client, |node| node.held.subtract(held));
@@ -390,8 +396,8 @@ impl RoleTree {
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.at()].place);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
-            // The more siblings are renumbered, the larger the gaps must be, so that an expensive renumbering is rarely
-            // repeated.
+            // Require wider gaps between the sort keys the more siblings are renumbered. A large, expensive renumbering
+            // then leaves room for many insertions before it is needed again.
             if gap >= count * GAP {
                 return self.move_apart(&neighbours, first, gap);
             }
@@ -402,7 +408,8 @@ impl RoleTree {
     fn move_apart(&mut self, children: &[NodeId], first: u64, gap: u64) {
         let live = children.iter().filter(|child| self.nodes[child.at()].filed.is_some()).copied();
         let live = Vec::from_iter(live);
-        // Remove all nodes before reinserting any, because a new key may equal another node's old key.
+        // Take all these nodes out of the parent's sorted list before putting any back. Sort keys must be unique, and a
+        // node's new key may equal another node's old key.
         live.iter().for_each(|child| self.unfile(*child));
         let mut place = first;
         for child in children {

@@ -1,8 +1,9 @@
 //! The work queue for allocation passes.
 //!
-//! An agent whose resources changed is considered for all clients. If only a client's preferences changed, only that
-//! client is considered, because the other clients have already declined the free resources or cannot use them. The
-//! cost of an event therefore depends on what it affects, not on the number of agents times frameworks.
+//! An agent whose resources changed is considered for all clients (frameworks in roles). If only a client's preferences
+//! changed, only that client is considered, because the other clients have already declined the free resources or
+//! cannot use them. The cost of an event therefore depends on what it affects, not on the number of agents times
+//! frameworks.
 
 use std::collections::BTreeMap;
 
@@ -10,29 +11,30 @@ use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// Maximum number of concurrent rounds; a round considers every candidate agent for one subtree of clients. Beyond this
-/// number, considering all agents for all clients is cheaper.
+/// Maximum number of concurrent rounds. A *round* checks every agent with free resources, but only for the frameworks
+/// in one subtree of the role tree. With more rounds than this, checking all agents for all frameworks is cheaper.
 const ROUNDS: usize = 16;
 
-/// Agents and clients that the next passes must consider.
+/// Agents and clients (frameworks in roles) that the next passes must consider.
 #[derive(Default)]
 pub(super) struct WorkQueue {
     /// The *candidates*: active agents with enough free resources for an offer. Only these agents are queued.
     candidates: AgentSet,
-    /// Agents to consider for all clients. They are taken round-robin from `next_changed`, so that a frequently
-    /// changing agent cannot starve the rest.
+    /// Agents to consider for all clients (frameworks in roles). They are taken round-robin from `next_changed`, so
+    /// that a frequently changing agent cannot starve the rest.
     changed: AgentSet,
     next_changed: AgentNo,
-    /// Agents to consider only for the listed clients, whose refusals expired.
+    /// Agents to check only for the listed clients (frameworks in roles), because those clients' decline filters on the
+    /// agent have expired.
     asked: BTreeMap<AgentNo, Vec<NodeId>>,
-    /// Rounds in progress. A round considers every candidate agent for the clients below one tree node. Each entry has
-    /// that node and the number of agents left to consider.
+    /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
+    /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
-    /// The next agent that the rounds consider.
+    /// The next agent to check for the entries of `rounds`. All rounds share this cursor, which wraps around.
     next: AgentNo,
 }
 
-/// A unit of work: an agent, and the clients that may be offered its resources.
+/// A unit of work: an agent, and the clients (frameworks in roles) that may be offered its resources.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Everybody(AgentNo),
@@ -44,7 +46,7 @@ impl WorkQueue {
         self.changed.is_empty() && self.asked.is_empty() && self.rounds.is_empty()
     }
 
-    /// Returns the number of agents queued for all clients.
+    /// Returns the number of agents that are queued to be checked for every framework.
     pub(super) fn changed(&self) -> usize {
         self.changed.len() as usize
     }
@@ -57,8 +59,8 @@ impl WorkQueue {
     pub(super) fn set_candidate(&mut self, agent: AgentNo, is: bool) {
         if is {
             if self.candidates.insert(agent) {
-                // The rounds may reach the new candidate before the agents that they still have to visit. Extend each
-                // round by one agent, so that it misses no agent.
+                // A round (a scan of all candidate agents) ends after a fixed number of agents, and the new candidate
+                // may use up one of those steps. Give each round one more step, so that it still reaches every agent.
                 self.rounds.iter_mut().for_each(|(_, left)| *left += 1);
             }
         } else if self.candidates.remove(agent) {
@@ -74,31 +76,32 @@ impl WorkQueue {
         self.candidates.contains(agent)
     }
 
-    /// Queues a changed agent for all clients.
+    /// Queues a changed agent for all clients (frameworks in roles).
     pub(super) fn add(&mut self, agent: AgentNo) {
         if self.is_candidate(agent) {
             self.changed.insert(agent);
         }
     }
 
-    /// Queues every agent that has enough free resources, to be considered for all clients.
+    /// Queues every agent that has enough free resources, to be considered for all clients (frameworks in roles).
     pub(super) fn add_all(&mut self) {
         self.changed.insert_all(&self.candidates);
         self.rounds.clear();
         self.asked.clear();
     }
 
-    /// Queues the agent for one client.
+    /// Queues the agent for one client (a framework in a role).
     pub(super) fn ask(&mut self, agent: AgentNo, client: NodeId) {
         if self.is_candidate(agent) && !self.changed.contains(agent) {
             self.asked.entry(agent).or_default().push(client);
         }
     }
 
-    /// Starts a round, which considers every agent with enough free resources for the clients in the subtree of `node`.
+    /// Queues all agents with enough free resources, to be checked only for the frameworks below `node` in the role
+    /// tree. Such a scan is called a *round*.
     pub(super) fn start_round(&mut self, node: NodeId) {
         let all = self.candidates.len();
-        // No round is needed if every candidate agent is already queued for all clients.
+        // There is nothing to add if all agents with enough free resources are already queued for every framework.
         if all == self.changed.len() {
             return;
         }
@@ -111,7 +114,7 @@ impl WorkQueue {
         }
     }
 
-    /// Takes the next agent to consider, with the clients to consider it for.
+    /// Takes the next agent to consider, with the clients (frameworks in roles) to consider it for.
     pub(super) fn next(&mut self) -> Option<Item> {
         let first = AgentNo::default();
         let changed = self.changed.next(self.next_changed).or_else(|| self.changed.next(first));
@@ -140,7 +143,7 @@ impl WorkQueue {
         Some(Item::Some(next, nodes))
     }
 
-    /// Stops considering agents for the subtree of `node`, because its role can take no more resources.
+    /// Cancels the scan of agents that `start_round` began for `node`, because that role can take no more resources.
     pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }
@@ -173,7 +176,8 @@ mod tests {
         assert_eq!(work_queue.next(), Some(Item::Everybody(agent(2))));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![other])));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![one])));
-        // A round that starts later begins at the same agent as the running round, and still visits every agent.
+        // A second round (scan of all agents) joins the running round at its current agent, and wraps around to visit
+        // the agents that it missed.
         work_queue.start_round(other);
         assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![one, other])));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(2), vec![one, other])));

@@ -163,16 +163,17 @@ impl Master {
         self.attend_all(now, agent.tasks());
     }
 
-    /// Runs `attend` for the frameworks of the `lost` tasks, which removes a framework that runs without a scheduler
-    /// once its last task is gone.
+    /// Removes the frameworks of the `lost` tasks that are unattended (run without a scheduler) and have no tasks left.
+    /// See `attend`.
     fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
         frameworks.into_iter().for_each(|framework| self.attend(now, framework));
     }
 
-    /// Removes an agent that was unreachable for too long or is idle and disconnected, together with its tasks.
-    /// Frameworks are not notified, because they already know that the tasks are unreachable.
+    /// Removes an agent and its tasks without notifying frameworks. There are two cases. An agent was unreachable for
+    /// too long, so frameworks were already told that its tasks are unreachable. Or the agent is disconnected and has
+    /// no tasks.
     pub(crate) fn forget_agent(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.take_agent(now, id) else { return };
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));

@@ -52,8 +52,8 @@ impl Master {
             Some(agent) => agent.tasks().iter().filter_map(|key| self.pending_kill(key)).collect(),
             None => Vec::new(),
         };
-        // Kill the agent's duplicate tasks. While the master had no record of this agent, their frameworks reused the
-        // task ids on other agents.
+        // Kill the tasks on this agent whose ids are now in use on other agents. Frameworks reused these ids while the
+        // master had no record of this agent.
         kills.extend(duplicates.into_iter().map(|(framework, task)| KillTask {
             framework_id: framework.to_string(),
             task_id: task.to_string(),

@@ -19,7 +19,7 @@ use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
 
 /// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
-    /// Sequence position of the last launch that the agent received.
+    /// Sequence number of the last launch that the agent received.
     pub(super) last: LaunchPosition,
     /// True if the host rebooted, so that no earlier process survived.
     pub(super) rebooted: bool,
@@ -30,7 +30,7 @@ pub(super) struct RegistrationContext {
 /// The result of reconciling an agent's tasks.
 #[derive(Default)]
 pub(super) struct Reconciliation {
-    /// Log position of the command that adds the missing tasks to the registry.
+    /// Log position of the command that adds to the registry the tasks that the agent reported and the registry lacked.
     pub(super) position: Position,
     /// Reported tasks whose ids have since been reused on other agents.
     pub(super) duplicates: Vec<(FrameworkId, TaskId)>,
@@ -53,7 +53,8 @@ impl Master {
             let key = (FrameworkId::from(task.framework_id.as_str()), TaskId::from(&info.task_id));
             let owner = self.frameworks.task(&key.0, &key.1);
             if owner.is_some_and(|task| task.agent != *id) {
-                // A terminal task needs no kill; its updates are acknowledged like those of any unknown task.
+                // The task id is now in use on another agent, so this task is a duplicate and must be killed, unless it
+                // has already ended. The master acknowledges its updates like those of any unknown task.
                 let latest = task.latest.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
                 if !mezzo_types::is_terminal(latest) {
                     settlement.duplicates.push(key);

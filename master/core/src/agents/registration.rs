@@ -192,9 +192,9 @@ impl Master {
                 }
                 agent.inherit_from(before);
             }
-            // The master has no record of the agent, but may have sent it launches in this term before it dropped the
-            // record. Continue the launch sequence after the last position that the agent reports, because the agent
-            // ignores positions that it has already seen.
+            // The master has no record of the agent. It may have dropped the record in its current raft term, after
+            // sending launches to the agent. Launches are numbered, and the agent ignores numbers that it has already
+            // seen. So continue after the last number that the agent reports.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -282,7 +282,7 @@ impl Master {
     }
 }
 
-/// Returns the sequence position of the last launch that the agent received.
+/// Returns the sequence number of the last launch that the agent received.
 pub(super) fn last_launch(register: &Register) -> LaunchPosition {
     let last = register.last_launch.unwrap_or_default();
     LaunchPosition { term: last.term, sequence: last.sequence }

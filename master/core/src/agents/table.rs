@@ -228,7 +228,8 @@ impl Agents {
         self.maybe_drained.pop_first()
     }
 
-    /// Returns the update that writes the agent's current state to the API view.
+    /// Returns the update that writes the agent's current state to the API view (the copy of the state that serves
+    /// reads).
     pub(crate) fn to_view(&self, id: &AgentId) -> Option<ViewChange> {
         let agent = self.get(id)?;
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns {

@@ -210,8 +210,8 @@ impl Master {
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }
 
-    /// Handles KILL. For an unknown task, the framework gets the status that explicit reconciliation would send. The
-    /// same holds for a task on an unreachable agent, and that task is killed when the agent returns. As in Mesos, the
+    /// Handles KILL. If the task is unknown or its agent is unreachable, the framework gets the same status update as
+    /// for a RECONCILE of that task. A task on an unreachable agent is killed when the agent returns. As in Mesos, the
     /// call is ignored if it names the wrong agent.
     fn kill(&mut self, now: Now, id: &FrameworkId, kill: call::Kill) {
         let task = TaskId::from(&kill.task_id);

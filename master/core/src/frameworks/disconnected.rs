@@ -76,8 +76,8 @@ impl Master {
             && self.operations.have_ended(framework.operations.iter())
     }
 
-    /// Returns whether the framework still has time to resubscribe after a recent master failover. During that time it
-    /// may look idle only because the master does not know its executors yet.
+    /// Returns whether the framework still has time to resubscribe after a recent master failover. Such a framework
+    /// must not be removed as idle: it may have executors that the agents have not reported to this master yet.
     fn is_awaited(&self, now: Now, framework: &Framework) -> bool {
         let wait = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
         let since = framework.disconnected_ns().unwrap_or_default();

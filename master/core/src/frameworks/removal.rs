@@ -84,7 +84,8 @@ impl Master {
         }
         self.allocator.remove_framework(id);
         self.inverse_offers.forget_answers_of(id);
-        // Drop the statistics of a completed framework that the API no longer lists.
+        // The API lists only the newest `completed_frameworks` completed frameworks. Drop the statistics of the
+        // framework that has just fallen off that list.
         if let Some(old) =
             self.frameworks.completed().iter().rev().nth(self.config.completed_frameworks)
         {

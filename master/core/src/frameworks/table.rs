@@ -25,8 +25,9 @@ use crate::input::StreamId;
 use crate::invariants::Violation;
 use crate::tasks::{ExecutorKey, Task, TaskMut};
 
-/// Number of removed frameworks whose ids stay banned (Mesos: `--max_completed_frameworks`, 50). Ids increase, so the
-/// smallest id is the oldest.
+/// Maximum number of removed frameworks whose ids cannot be used again (Mesos: `--max_completed_frameworks`, default
+/// 50). Beyond this number, the oldest id is forgotten. That is the smallest id, because ids are issued in ascending
+/// order.
 const COMPLETED_MAX: usize = 10_000;
 
 /// All known frameworks and their indexes.

@@ -54,7 +54,8 @@ impl InverseOffers {
         of_it.filter_map(|asked| asked.answer.clone()).collect()
     }
 
-    /// Describes an inconsistency between `out` and `asked`, if any.
+    /// Checks that the two indexes of outstanding inverse offers agree: `out` (by offer id) and `asked` (by agent and
+    /// framework). Returns an error message if they do not.
     pub(crate) fn contradiction(&self) -> Option<String> {
         let out = self.out.iter().find(|(offer, key)| {
             self.asked.get(*key).and_then(|asked| asked.outstanding.as_ref()) != Some(*offer)

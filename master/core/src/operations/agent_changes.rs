@@ -55,7 +55,8 @@ impl Master {
                     self.view_operation(uuid);
                 }
                 Some(_) => {}
-                // The terminal status was already sent and awaits acknowledgement.
+                // The agent no longer reports this operation, but it has ended. Its terminal status only awaits the
+                // framework's acknowledgement.
                 None if operation.ended() => {}
                 None => {
                     let message = if operation.order > last {

@@ -21,7 +21,7 @@ pub(crate) struct Operation {
     pub(crate) info: v1::offer::Operation,
     /// The conversions that the operation applies to the agent's resources, without allocation roles.
     pub(crate) steps: Vec<Conversion>,
-    /// Sequence position among the launches and operations that were sent to the agent.
+    /// Sequence number among the launches and operations that were sent to the agent.
     pub(crate) order: LaunchPosition,
     latest: v1::OperationStatus,
     /// Status that waits for the framework's acknowledgement. It is sent again when the framework resubscribes.

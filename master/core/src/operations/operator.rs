@@ -89,7 +89,8 @@ impl Master {
         Ok(position)
     }
 
-    /// Converts unallocated resources, rescinding as many offers as necessary.
+    /// Applies the conversions of an operator's operation, such as RESERVE, in the allocator. If the needed resources
+    /// are in outstanding offers, rescinds such offers one by one until enough is free.
     fn free(&mut self, now: Now, id: &AgentId, steps: &[Conversion]) -> Result<(), String> {
         let Some(agent) = self.agents.get(id) else { return Ok(()) };
         let mut offers: Vec<OfferId> = agent.offers().iter().cloned().collect();

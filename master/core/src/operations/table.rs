@@ -41,8 +41,7 @@ pub(crate) struct OperationsOfFramework {
 }
 
 impl OperationsOfAgent {
-    /// Returns the memory of the operations in bytes. Each operation counts once, although the master stores [`COPIES`]
-    /// copies.
+    /// Returns the size of one copy of each of these operations, in bytes. The master stores [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.values().sum()
     }
@@ -83,8 +82,7 @@ impl OperationsOfAgent {
 }
 
 impl OperationsOfFramework {
-    /// Returns the memory of the operations in bytes. Each operation counts once, although the master stores [`COPIES`]
-    /// copies.
+    /// Returns the size of one copy of each of these operations, in bytes. The master stores [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

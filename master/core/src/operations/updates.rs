@@ -49,9 +49,10 @@ impl Master {
         self.acknowledge_to_agent(agent, framework.as_ref(), uuid, status_uuid, after);
     }
 
-    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must match the pending status. A finished operation is removed from
-    /// the registry before the agent may drop it. So an operation that is in the registry but unknown to the agent was
-    /// never applied.
+    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must name the status that awaits acknowledgement.
+    ///
+    /// A finished operation is removed from the registry first, and only then may the agent forget it. This order lets
+    /// a new leader conclude that an operation was never applied if the registry has it but the agent does not.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework_id: &FrameworkId,

@@ -214,7 +214,8 @@ impl Master {
             return None;
         }
         let Some(id) = known else {
-            // A new agent has no tasks to kill. It retries until the machine is up.
+            // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying until the maintenance
+            // is over.
             let message = "the machine is down for maintenance: an agent may join once it is up \
                            (`mezzo maintenance stop`)";
             return Some((message.to_owned(), false));

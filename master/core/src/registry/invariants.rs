@@ -150,7 +150,8 @@ impl Registry {
         for id in self.frameworks.keys().map(FrameworkId::as_ref) {
             check("framework", id, number(id, "-"), counters.next_framework);
         }
-        // Unlike the other counters, `next_master` holds the last number issued.
+        // Despite its name, `next_master` holds the last number issued. The agent and framework counters hold the next
+        // number to issue.
         for node_id in self.masters.keys().filter(|node_id| **node_id > counters.next_master) {
             findings.add(
                 "no-id-twice",

@@ -36,8 +36,8 @@ impl Master {
         self.allocator.recover(now, framework, id, &resources, None);
     }
 
-    /// Records the resources that removed frameworks still hold on a registering agent. The agent may not know of the
-    /// removals yet.
+    /// Records the resources that tasks and executors of removed frameworks still hold on a registering agent. This
+    /// includes tasks that the agent is not shutting down yet, because it has not heard of the framework's removal.
     pub(crate) fn settle_ending(&mut self, id: &AgentId, register: &Register) {
         if !register.reports_ended_frameworks {
             return;

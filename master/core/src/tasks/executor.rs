@@ -165,7 +165,8 @@ impl Master {
         })
     }
 
-    /// Removes an agent's executors without recovering resources, because the allocator drops the whole agent.
+    /// Removes an agent's executors. Their resources are not returned to the allocator, because the whole agent is
+    /// removed from the allocator.
     pub(crate) fn drop_executors_of_agent(&mut self, id: &AgentId) {
         let keys = self.agents.get(id).map(|agent| agent.executors().keys().cloned().collect());
         let keys: Vec<ExecutorKey> = keys.unwrap_or_default();

@@ -45,8 +45,8 @@ pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
     if partition_aware { precise } else { TaskState::TaskLost }
 }
 
-/// Maximum size of a status that the master stores in full, for the API view and for frameworks that resubscribe. The
-/// stored copy of a larger status is truncated.
+/// Maximum size of a status that the master stores in full, for the API view (the copy of the state that serves reads)
+/// and for frameworks that resubscribe. The stored copy of a larger status is truncated.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
 /// Truncates a large status to its essential fields and the start of its message.

@@ -83,7 +83,7 @@ impl Master {
 
     /// Handles an update that the agent sent again. If the framework has acknowledged the update, the acknowledgement
     /// is resent; otherwise the update is forwarded again. An overloaded master receives many retries, so this path
-    /// updates the API view only if the state changed.
+    /// updates the API view (the copy of the state that serves reads) only if the state changed.
     fn repeated_update(
         &mut self,
         now: Now,
@@ -123,7 +123,7 @@ impl Master {
             return;
         }
         task.state = state;
-        // Add the task to the API view first if it is not there yet.
+        // Add the task to the API view (the copy of the state that serves reads) first if it is not there yet.
         let unseen = task.counted.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
         if mezzo_types::is_terminal(state) {
@@ -155,8 +155,10 @@ impl Master {
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(acknowledge), after);
     }
 
-    /// Handles ACKNOWLEDGE, which must match the pending update. A terminal task is removed from the registry before
-    /// the agent may drop it. So a task that is unknown to both the registry and the agent has certainly ended.
+    /// Handles ACKNOWLEDGE, which must name the status update that awaits acknowledgement.
+    ///
+    /// A terminal task is removed from the registry first, and only then may the agent forget it. Because of this
+    /// order, a task that is unknown to both the registry and the agent has certainly ended.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);

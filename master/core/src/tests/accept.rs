@@ -1,4 +1,4 @@
-//! Validation of ACCEPT: Mesos' task state and reason, and the error message.
+//! Tests that an invalid ACCEPT produces the same task state and reason as in Mesos, and the expected error message.
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -44,7 +44,8 @@ fn launch_waits_for_commit_of_placement() {
     assert_eq!(rest.mem_mb().to_f64(), 960.0);
 }
 
-/// The role matters because agents give a task the secrets of the role that its resources are allocated to.
+/// A task's resources must carry the right allocation role, because the agent gives the task access to that role's
+/// secrets.
 #[test]
 fn task_without_role_inherits_role_of_offer() {
     let mut cluster = Cluster::new();

@@ -117,8 +117,8 @@ fn full_disk_rejects_framework_updates() {
     update(&mut cluster).expect("accepted");
 }
 
-/// The rejection does not depend on the agent's term. The agent must not shut down, because its tasks belong to the
-/// other cluster.
+/// An agent of another cluster is rejected whichever raft term it reports. It is not told to shut down, because that
+/// would kill the other cluster's tasks.
 #[test]
 fn rejects_agent_of_another_cluster() {
     for (id, of, term) in [("d-S0", "d", 0), ("d-e-S0", "d-e", 99), ("stranger", "stranger", 1)] {

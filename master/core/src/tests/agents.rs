@@ -135,7 +135,8 @@ fn a_silent_agent_becomes_unreachable_and_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
-    // The update counts as an answer in the first ping interval. The agent then misses five pings.
+    // The status update above counts as a sign of life for the first ping interval. The agent then misses five pings,
+    // and is marked unreachable.
     cluster.advance(Duration::from_secs(88));
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.advance(Duration::from_secs(1));

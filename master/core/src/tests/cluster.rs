@@ -76,7 +76,8 @@ fn allocator() -> Box<HierarchicalAllocator> {
     Box::new(HierarchicalAllocator::new(AllocatorConfig::default()))
 }
 
-/// Renders a new leader's state for comparison, omitting the times at which it was loaded.
+/// Formats a new leader's state as text, so that two masters can be compared. Omits timestamps that depend on when the
+/// state was loaded.
 fn known(master: &Master) -> String {
     let mut known = String::new();
     for framework in master.frameworks.iter() {

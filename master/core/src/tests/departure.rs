@@ -1,4 +1,4 @@
-//! Permanent removal of agents, registry pruning, and agents that return changed.
+//! Tests of removing agents permanently, pruning them from the registry, and reregistering them with changed settings.
 
 use std::time::Duration;
 
@@ -167,7 +167,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert!(cluster.registry.placements.is_empty());
     let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST, tasks.clone(), "boot-1");
-    // Offers follow the registration at once.
+    // The agent's resources are offered right after it registers, so the events below include an offer.
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;

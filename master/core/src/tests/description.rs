@@ -72,7 +72,8 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
 }
 
-/// The task list has the latest state, and can arrive before the status update.
+/// The agent's task list can show that a task has ended before its terminal status update arrives. The task's resources
+/// are then offered without waiting for that update.
 #[test]
 fn terminal_tasks_in_list_release_resources() {
     let (cluster, _, id, _, agent) = with_task(true);

@@ -41,7 +41,8 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
     }
 }
 
-/// The framework was removed while the agent was disconnected, or by a previous leader.
+/// An agent can return with tasks of a framework that was removed while the agent was disconnected, or by a previous
+/// leader. Their resources must not be offered until the tasks have ended.
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
     let Running { mut cluster, link, agent, stream, id } = running();

@@ -97,7 +97,8 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
     assert_eq!(statuses.len(), 1, "{statuses:?}");
 }
 
-/// An agent that is no longer in the registry may reregister with frameworks that are no longer in the registry either.
+/// After the registry was lost, a reregistering agent can report frameworks that the master does not know. The master
+/// rejects the agent if these frameworks exceed the memory budget.
 #[test]
 fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     let mut cluster = Cluster::new();

@@ -1,4 +1,4 @@
-//! Offers of agents with large descriptions.
+//! Tests of offers that are large because the agent's `AgentInfo` is large.
 
 use std::time::Duration;
 

@@ -278,7 +278,8 @@ fn operation_results_bypass_decline_filter() {
     rig.cluster.advance(Duration::from_millis(200));
     let offers = rig.cluster.take_offers(rig.stream);
     let offered = Resources::from_proto(&offers[0].resources).expect("valid").unallocated();
-    // The offer exceeds the declined resources, so the filter does not apply.
+    // The ACCEPT implicitly declined its unused resources. They are offered again at once, because the new offer also
+    // has the reservation, and a decline filter blocks only offers that add nothing to the declined resources.
     assert_eq!(offered.to_string(), "cpus:2; cpus(dynamic web):2; disk:1000; mem:1024");
 }
 
@@ -458,7 +459,8 @@ fn failed_operation_rolls_back_agent_total() {
     assert_eq!(statuses[0].state(), failed);
     let dropped = OperationState::OperationDropped;
     rig.cluster.operation_update(rig.link, &sent[1].operation_uuid, dropped, 2);
-    // The task's reservation does not exist. That resource is not offered until the agent reports the task's end.
+    // The task was launched on a reservation that failed. The resources that the task holds are offered again only
+    // after the agent reports that the task has ended.
     rig.cluster.update(rig.link, &rig.id.clone(), "t", TaskState::TaskDropped, 3);
     let offer = rig.next_offer();
     assert_eq!(offer.to_string(), "cpus:4; disk:1000; mem:1024");
@@ -668,7 +670,8 @@ fn operation_round_trips_through_protobuf() {
     assert_eq!(ResourceOperation::from_proto(&operation.to_proto()), Ok(operation));
 }
 
-/// On an agent with 1,900 reservations, 700 operations once kept the master busy for 15 seconds.
+/// Regression test: one ACCEPT with 700 operations, on an agent with 1,900 reservations, kept the master busy for 15
+/// seconds.
 #[test]
 fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let mut rig = Rig::new();

@@ -477,7 +477,8 @@ fn scheduled_maintenance_sends_inverse_offers() {
     let answers = cluster.master.inverse_offers.answers_for(&(&machine("host")).into());
     assert_eq!(answers.len(), 1);
     assert_eq!(answers[0].framework_id, id);
-    // The next inverse offer comes only after the filter expires, because the framework still holds the offer.
+    // The framework still holds an offer of the agent, so it gets another inverse offer, but only after its 30 s filter
+    // has expired.
     cluster.advance(Duration::from_secs(29));
     assert!(!kinds(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
     cluster.advance(Duration::from_secs(2));

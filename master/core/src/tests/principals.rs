@@ -145,8 +145,8 @@ fn framework_ids_are_never_reissued() {
     assert!(far.expect_err("the id was never issued").contains("never issued"));
 }
 
-/// An agent may have got its id after the backup from which the cluster was restored. The master never issues that id
-/// to another agent.
+/// A cluster that was restored from a backup does not know the agent ids that were issued after the backup. Once an
+/// agent registers with such an id, the master must not issue that id to another agent.
 #[test]
 fn agent_ids_are_never_reissued() {
     let mut cluster = Cluster::new();

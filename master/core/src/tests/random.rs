@@ -226,7 +226,8 @@ fn play(steps: &[Step]) -> String {
                     format!("t{}", launched % 12)
                 });
                 let agent = offer.agent_id.value.clone();
-                // Tasks whose number of CPUs is a multiple of three use an executor.
+                // To cover both kinds of tasks, use a custom executor if `cpus` is a multiple of three, and a command
+                // task otherwise.
                 let tasks = names.map(|n| {
                     let info = task(&n, &agent, &format!("cpus:{cpus}"));
                     match cpus % 3 {

@@ -1,4 +1,4 @@
-//! Requests that are too large for the log or for the master's memory.
+//! Tests of requests that are too large for the replicated log or for the master's memory.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ fn refuses_oversized_operator_commands() {
     }
     assert_eq!(cluster.log.len(), written, "nothing is written to the log");
 
-    // A schedule for a cluster of 30,000 machines fits, and its command is not larger than estimated.
+    // A maintenance schedule for 30,000 machines is accepted, and its log entry does not exceed the estimated size.
     let name = |n: u32| format!("ip-10-0-{n}.us-west-2.compute.internal");
     let machine =
         |n: u32| v1::MachineId { hostname: Some(name(n)), ip: Some("10.10.10.10".into()) };
@@ -154,7 +154,7 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
     };
     let refused = cluster.operate(&agent, reserve(0, HUGE)).expect_err("too large");
     assert!(refused.to_string().contains("the agent's resources"), "{refused}");
-    // The limit also applies to many smaller reservations.
+    // The size limit applies to the sum of the agent's reservations, so only four reservations of 500 KB fit.
     let accepted = (1..10).take_while(|n| cluster.operate(&agent, reserve(*n, 500_000)).is_ok());
     assert_eq!(accepted.count(), 4);
     // A single role cannot use up the agent's whole limit.
@@ -210,7 +210,8 @@ fn refuses_too_many_reservations() {
     assert!(refused.to_string().contains("would have 2002 reservations"), "{refused}");
 }
 
-/// The limits matter because frameworks match regular expressions against attributes.
+/// The number and length of agent attributes are limited, because offer constraints match regular expressions against
+/// them.
 #[test]
 fn refuses_agents_with_long_or_many_attributes() {
     let text = |bytes: usize| v1::Attribute {

@@ -111,7 +111,8 @@ fn terminal_status_is_counted_once_with_its_reason() {
     wrong.command = None;
     cluster.launch(stream, &id, &[&offers[0]], vec![lost, done, wrong]);
     for _ in 0..2 {
-        // A status without a reason counts only by state. The agent sends it twice.
+        // The agent sends the same update twice, and it must be counted once. It has no reason, so it appears only in
+        // the counters by task state.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
     // Both tasks are removed with the agent, but the end of task `done` was already counted.

@@ -1,4 +1,5 @@
-//! Tests of limits on large values that the master stores and that small requests could make it copy or parse.
+//! Tests of limits on large stored values, such as task statuses and a `FrameworkInfo`. Without the limits, a small
+//! request could make the master copy or parse such a value many times.
 
 use std::time::Duration;
 

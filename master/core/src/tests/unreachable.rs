@@ -150,7 +150,8 @@ fn unreachable_agent_is_not_offered() {
     let (other, _) = scene.cluster.framework(framework_info(true));
     scene.cluster.advance(secs(60));
     assert!(scene.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
-    // The agent is offered again as soon as it reregisters. Collect only the offers, and ignore the status updates.
+    // The agent's resources are offered again as soon as it reregisters. Collect the offers to both frameworks, and
+    // ignore other events.
     let tasks = vec![reported(&scene.id, &scene.agent, TaskState::TaskRunning)];
     scene.cluster.register(Some(&scene.agent), RESOURCES, LAST, tasks, "boot-1");
     scene.cluster.advance(secs(1));
@@ -295,7 +296,8 @@ fn agents_get_reregister_timeout_after_failover() {
     assert_eq!(statuses[0].reason(), Reason::AgentReregistered);
 }
 
-/// The framework's failover timeout is 60 s, so it gets the longer of 60 s and the agents' reregister timeout.
+/// After a master failover, a framework may resubscribe within its failover timeout (here 60 s) or within the agents'
+/// reregister timeout, whichever is longer.
 #[test]
 fn frameworks_get_at_least_reregister_timeout_after_failover() {
     for (agents_have, framework_has) in [(600, 600), (30, 60)] {

@@ -1,4 +1,5 @@
-//! Status updates: forwarded in order, forgotten only after the acknowledgement; reconciliation.
+//! Tests of task reconciliation and of status updates, which must be forwarded in order and kept until they are
+//! acknowledged.
 
 use std::time::Duration;
 
@@ -230,7 +231,8 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
     let task = known.tasks().get("t").expect("known");
     assert!(task.last_status.as_ref().is_some_and(|status| status.message().len() == 4096));
 
-    // A resubscribing framework gets the update when the agent retries it.
+    // The master stored only a truncated copy of the update, so it does not resend the update when the framework
+    // resubscribes. The framework gets the full update when the agent retries it.
     let stream = cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));

@@ -200,7 +200,7 @@ mod tests {
         }
     }
 
-    /// Breaks a valid health check with `spoil` and returns the error.
+    /// Makes a valid health check invalid by applying `spoil` to it, and returns the validation error.
     fn refused(kind: health_check::Type, spoil: impl FnOnce(&mut v1::HealthCheck)) -> String {
         let mut check = health_of(kind);
         assert_eq!(of_task(&with_health(check.clone())), Ok(()));

@@ -17,7 +17,8 @@ const MIN_MEM_MB: f64 = 32.0;
 /// Additional context for validating an executor.
 pub(crate) struct ExecutorContext<'a> {
     pub(crate) framework: &'a FrameworkId,
-    /// The framework's existing executor with this id on the agent, normalized, and its allocation role.
+    /// The executor with the same id that the framework already runs on the agent, if any: its `ExecutorInfo`, as
+    /// `Executor::normalized` returns it, and its allocation role.
     pub(crate) known: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 

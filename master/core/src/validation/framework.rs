@@ -41,7 +41,8 @@ pub(crate) fn framework_info(
     Ok(())
 }
 
-/// Maximum memory of the copies of a changed FrameworkInfo: enough for 5 KiB on 50,000 agents.
+/// A changed `FrameworkInfo` is sent to every agent that the framework runs on. This limits the total memory of those
+/// messages, in bytes: enough for 5 KiB to each of 50,000 agents.
 const COPIES_BYTES_MAX: usize = 256 << 20;
 
 /// Checks the memory that the master needs to send a changed FrameworkInfo to the framework's agents.

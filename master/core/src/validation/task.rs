@@ -10,7 +10,7 @@ pub(crate) struct Context<'a> {
     pub(crate) agent: &'a AgentId,
     /// The role that the offers are allocated to.
     pub(crate) role: &'a str,
-    /// Offered resources that earlier tasks have not used.
+    /// Offered resources that earlier tasks of the same ACCEPT have not used.
     pub(crate) remaining: &'a Resources,
     /// The framework's user, which is the default for its tasks.
     pub(crate) framework_user: &'a str,
@@ -173,7 +173,8 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
     Ok(wanted)
 }
 
-/// Maximum number of ranges, mostly ports, into which tasks may fragment an agent's free resources.
+/// Maximum number of ranges, mostly of ports, that may be left of the offered resources after a launch. A task that
+/// takes ports from the middle of a range splits that range in two.
 const RANGES_MAX: usize = 2500;
 
 /// Checks that the task does not split the offer's free ports into too many ranges. Each later task would have to

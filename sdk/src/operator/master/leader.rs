@@ -55,7 +55,8 @@ impl Leader {
             answer => return answer,
         };
         let mut search = Search::new(NO_PAUSES, random_seed());
-        // The original error is more useful to the user than a detection failure.
+        // If looking up the other masters fails, return the first master's error, which tells the user more than the
+        // lookup error.
         let Ok(candidates) = self.detector.candidates().await else { return Err(refusal) };
         search.begin_round(candidates);
         search.refused(leader_of(&refusal));

@@ -9,7 +9,8 @@ use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
-/// Inline capacity of the stacks for tree traversal: the expected maximum number of levels at which the tree branches.
+/// Expected maximum number of levels at which the role tree branches. Tree traversal keeps this many levels in a
+/// `SmallVec` without a heap allocation.
 const LEVELS: usize = 4;
 
 /// A node's unique sort key among its siblings. The smallest rank is served first.
@@ -18,9 +19,13 @@ const LEVELS: usize = 4;
 /// every allocation compares about a dozen ranks, and most of them start with equal numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Upper half: the priority class. It comes from the role's quota, or else, under [`Sorter::Priority`], from the
-    /// inverted weight. Lower half: the dominant share or, under [`Sorter::Random`], the time of the next turn. The
-    /// lower half is stored as the bits of a non-negative `f64`, which sort like its value.
+    /// The primary sort key.
+    ///
+    /// The upper 64 bits are the priority. Roles with an unmet quota guarantee come first, and roles at their quota
+    /// limit come last. In between, [`Sorter::Priority`] puts higher weights first.
+    ///
+    /// The lower 64 bits are the dominant share or, under [`Sorter::Random`], the random time drawn for the node. They
+    /// hold the bits of a non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
     /// Tie-breakers. Upper half: the number of allocations so far, so that tied nodes take turns. Lower half: the
     /// position in name order.
@@ -40,7 +45,7 @@ impl RoleTree {
         }
     }
 
-    /// Visits, in allocation order, the clients in the subtree of `from` that want offers.
+    /// Visits, in allocation order, the clients (frameworks in roles) in the subtree of `from` that want offers.
     pub(in super::super) fn visit<'a, B>(
         &'a self,
         from: NodeId,
@@ -69,8 +74,8 @@ impl RoleTree {
         ControlFlow::Continue(())
     }
 
-    /// Skips levels that offer no choice: descends while exactly one child wants offers, and returns the node at which
-    /// that ends.
+    /// Descends the role tree from `from` while exactly one child wants offers. Returns the first node at which several
+    /// children want offers, or no child does.
     fn fork(&self, from: NodeId) -> NodeId {
         let mut id = from;
         while let Some(only) = self.nodes[id.at()].order.only() {
@@ -79,7 +84,7 @@ impl RoleTree {
         id
     }
 
-    /// Sorts a few nodes into the order of [`Self::visit`].
+    /// Sorts `nodes` into allocation order, the order in which [`Self::visit`] reaches them. Meant for short lists.
     pub(in super::super) fn sort(&self, nodes: &mut [NodeId]) {
         if nodes.len() > 1 {
             nodes.sort_by_cached_key(|node| {
@@ -95,7 +100,7 @@ impl RoleTree {
         }
     }
 
-    /// Returns whether any client in the node's subtree wants offers.
+    /// Returns whether any client (a framework in a role) in the node's subtree wants offers.
     pub(in super::super) fn is_live(&self, node: NodeId) -> bool {
         self.nodes.get(node.at()).is_some_and(Node::is_live)
     }
@@ -173,10 +178,12 @@ impl RoleTree {
         }
     }
 
-    // In the random order, each node's turns are a Poisson process with its weight as the rate, and the node with the
-    // earliest turn is served. Each sibling thus gets turns in proportion to its weight, independently of history.
+    // `Sorter::Random` draws a random time, the *turn*, for each node on a virtual clock. The sibling with the earliest
+    // turn gets the next offer. A node's turns form a Poisson process whose rate is the node's weight. Each sibling
+    // therefore gets offers in proportion to its weight, independently of earlier offers.
 
-    /// Draws the next turn for a client that was served, and for its ancestors.
+    /// After the client (a framework in a role) got an offer, draws a new random time for its next offer. Does the same
+    /// for its ancestors in the role tree.
     pub(super) fn take_turns(&mut self, client: NodeId) {
         let mut id = client;
         while id != ROOT {
@@ -189,8 +196,8 @@ impl RoleTree {
         }
     }
 
-    /// For the random order, draws the next turn of a node that starts to want offers, counted from its parent's
-    /// virtual time.
+    /// Under [`Sorter::Random`], draws the time of the next offer for a node that starts to want offers. The time is
+    /// counted from the parent's latest offer, so that a node gains no advantage from having been idle.
     fn join(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         let time = self.nodes[node.parent.at()].time;

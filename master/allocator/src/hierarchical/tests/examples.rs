@@ -361,7 +361,8 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     recover(&mut allocator, at(10), "f", "s", &room(1, 64).allocate("web"), Some(MS * 1000));
     let lines = allocate(&mut allocator, at(20));
     assert_eq!(lines, ["g web s cpus:1; disk(web)[volume v]<shared>:10; mem:64"]);
-    // A second task of f uses the volume, which does not increase f's share.
+    // A second task of framework `f` uses the same shared volume. The volume counts only once towards the dominant
+    // share of `f`.
     allocator.charge(&"f".into(), &agent, &Resources::from(shared_volume()).allocate("web"));
     allocator.check_invariants().unwrap();
     let copy = Resources::from(shared_volume()).allocate("web");
@@ -433,7 +434,8 @@ fn random_sorter_allocates_in_proportion_to_weights() {
     }
     let lines = allocate(&mut a, at(0));
     let heavy = lines.iter().filter(|line| line.starts_with("H heavy")).count();
-    // Expect 750, within four standard deviations of sqrt(1000 * 3/16).
+    // The role `heavy` should get 3/4 of the 1000 offers. Allow four standard deviations, each sqrt(1000 * 3/16),
+    // around 750.
     assert!((695..=805).contains(&heavy), "{heavy} of {}", lines.len());
     let alternates = lines.windows(2).any(|two| two[0][..1] != two[1][..1]);
     assert!(alternates, "the roles alternate");

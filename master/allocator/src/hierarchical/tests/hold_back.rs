@@ -48,7 +48,8 @@ fn large_framework_starves_without_hold_back() {
 fn holds_back_agent_after_waiting_time() {
     let mut a = contended(Some(Duration::from_secs(10)));
     let lines = churn(&mut a, 1..30);
-    // `large` waits from second 1; from second 11, freed resources are held back for it.
+    // The framework `large` starts to wait at second 1. From second 11 on, freed resources are no longer offered to
+    // `small`, and accumulate until they suffice for `large`.
     assert_eq!(lines.len(), 11, "{lines:?}");
     assert_eq!(lines[10], "large r s1 cpus:4; mem:400");
 }
@@ -65,7 +66,8 @@ fn hold_back_expires_and_has_cooldown() {
     assert_eq!(a.poll_timeout(), Some(at(21_000).mono_ns));
     assert_eq!(allocate(&mut a, at(21_000)), ["small r s1 cpus:1; mem:100"]);
 
-    // The cooldown is nine times the hold-back time, so that an unsatisfiable framework cannot starve small frameworks.
+    // After a hold-back has expired, the agent cannot be held back again for 90 s, nine times the hold-back time. A
+    // framework that never gets its large offer thus cannot starve small frameworks.
     recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);

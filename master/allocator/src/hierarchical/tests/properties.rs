@@ -132,7 +132,7 @@ fn conversion(role: &str, back: bool) -> Conversion {
     if back { step.reversed() } else { step }
 }
 
-/// Applies test events to an allocator, and tracks allocations and refusals separately to check the allocator's
+/// Applies test events to an allocator, and tracks allocations and decline filters separately to check the allocator's
 /// results.
 struct Play {
     allocator: HierarchicalAllocator,
@@ -348,8 +348,9 @@ proptest! {
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
-            // When a framework leaves a role, the allocator resets its allocation count but the reference
-            // implementation does not. So this test skips events in which a framework would leave a role.
+            // Skip adding a framework a second time, because that could remove it from a role. The allocator then
+            // resets the framework's count of allocations, which breaks ties, but the reference implementation does
+            // not.
             if let Event::AddFramework { framework, .. } = event
                 && !known.insert(*framework)
             {
@@ -421,7 +422,7 @@ proptest! {
         prop_assert_eq!(Play::all(sorter, &events)?.log, Play::all(sorter, &events)?.log);
     }
 
-    /// Once all refusals have expired, every resource that can be offered is offered.
+    /// Once all decline filters have expired, every resource that can be offered is offered.
     #[test]
     fn eventually_offers_all_free_resources(sorter in sorter(), events in vec(event(), 1..80)) {
         let mut play = Play::all(sorter, &events)?;

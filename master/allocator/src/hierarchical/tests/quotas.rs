@@ -84,8 +84,8 @@ fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
     framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
-    // The guarantee is met, so new resources go to the role with the smaller share. Role b holds most of the memory, so
-    // it comes last.
+    // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant share. That is still
+    // role `a`, because role `b` holds most of the memory.
     add_agent(&mut allocator, at(20), "s3", room(4, 64));
     let lines = allocate(&mut allocator, at(30));
     assert_eq!(lines, ["f a s3 cpus:4; mem:64"]);
@@ -271,7 +271,7 @@ proptest! {
             let short = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
             prop_assert!(short(&given) <= short(&before), "{} is owed, {} is free", owed(&given), free(&given, &agents));
         }
-        // Let all refusals expire.
+        // Let all decline filters expire.
         for _ in 0..20 {
             ms += 300;
             given.extend(allocator.allocate(at(ms)));

@@ -54,7 +54,7 @@ impl Reference {
         agents.iter().filter_map(|agent| self.offer(agent)).collect()
     }
 
-    /// Returns the next client to serve below the role `above`; an empty string means the root.
+    /// Returns the next client (a framework in a role) to serve below the role `above`; an empty string means the root.
     fn next(&self, above: &str) -> Option<(String, String)> {
         let below = |role: &str| match above {
             "" => Some(role.to_owned()),

@@ -41,8 +41,8 @@ impl Agent {
         &self.confirmed
     }
 
-    /// Returns whether an operation on the agent failed. Tasks may then hold resources, such as a reservation, that
-    /// were never created.
+    /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
+    /// exist, because the master lets tasks use an operation's result before the agent confirms it.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
     }

@@ -21,7 +21,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) id: AgentId,
     /// The agent's description. For an unreachable agent, only the fields that [`identity`] keeps.
     pub(in crate::agents) info: v1::AgentInfo,
-    /// Memory that this record is charged to its principal's budget, in bytes.
+    /// Number of bytes that this record counts against the memory budget of the agent's principal.
     pub(super) bytes: usize,
     pub(in crate::agents) version: String,
     pub(in crate::agents) boot_id: String,
@@ -29,8 +29,8 @@ pub(crate) struct Agent {
     pub(in crate::agents) total: Resources,
     /// Total resources, counting only the operations that the agent has confirmed.
     pub(in crate::agents) confirmed: Resources,
-    /// True if an operation failed. Tasks may then hold resources that the operation should have created; the agent
-    /// rejects such tasks.
+    /// True if an operation, such as RESERVE, failed on the agent. The master may already have launched tasks that use
+    /// the operation's result. Such tasks hold resources that do not exist, and the agent rejects them.
     pub(in crate::agents) doubtful: bool,
     pub(in crate::agents) operations: OperationsOfAgent,
     /// Connection of the agent, if there is one.
@@ -38,7 +38,7 @@ pub(crate) struct Agent {
     /// Log position that must be committed before the master sends messages to the agent or offers its resources.
     pub(in crate::agents) admitted: Position,
     pub(in crate::agents) registered_unix_ns: i64,
-    /// Sequence position of the last launch or operation that was sent to the agent.
+    /// Sequence number of the last launch or operation that was sent to the agent.
     pub(in crate::agents) last_launch: LaunchPosition,
     pub(in crate::agents) ping_due_ns: u64,
     /// True if any message arrived since the last ping was sent.
@@ -53,8 +53,8 @@ pub(crate) struct Agent {
     pub(super) since_unix_ns: i64,
     /// Time since which the agent is unreachable.
     pub(super) unreachable_since_unix_ns: Option<i64>,
-    /// Time at which the agent disconnected. `None` if its record must not be dropped to make room for other agents of
-    /// its principal.
+    /// Time at which the agent disconnected. When a principal's memory budget is used up, the master drops the records
+    /// of its longest-disconnected agents. `None` excludes this agent from that.
     pub(super) away_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
@@ -129,8 +129,8 @@ impl Agent {
         self.drain = before.drain;
     }
 
-    /// Takes over the tasks from the agent's previous record, when a follower applies a new registry entry for the
-    /// agent.
+    /// Moves the tasks from `before`, the agent's previous record, into this record. A follower master needs this when
+    /// a log entry replaces the agent's record.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
@@ -207,8 +207,8 @@ impl Agent {
         self.bytes = size::of_agent(&self.info, &[]);
     }
 
-    /// Returns the total resources that the agent has confirmed, or an empty list if they equal its configured
-    /// resources.
+    /// Returns the agent's total resources after the operations that it has confirmed, such as reservations. Returns an
+    /// empty list if that total equals the resources in its `AgentInfo`.
     pub(crate) fn changed_total(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.info.resources).unwrap_or_default();
         if self.confirmed == configured { Vec::new() } else { self.confirmed.to_proto() }

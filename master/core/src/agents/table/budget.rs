@@ -14,9 +14,11 @@ use super::{Agent, Agents};
 use crate::frameworks::owner;
 use crate::invariants::Violation;
 
-/// Memory budget of each principal, in bytes: enough for 50,000 agents, connected or not, with 2 KiB of AgentInfo and
-/// five resources each. At most 102,400 agents fit into it, which is the default limit on unreachable agents in the
-/// registry. So one principal cannot evict the agents of another principal.
+/// Memory that the agents of one principal may use on the master, in bytes. It suffices for 50,000 agents, connected or
+/// not, with 2 KiB of `AgentInfo` and five resources each.
+///
+/// At most 102,400 agents fit into this budget. By default, the registry keeps that many unreachable agents before it
+/// prunes the oldest. So the agents of one principal cannot, on their own, push other agents out of the registry.
 const BYTES_MAX: usize = 1000 << 20;
 
 /// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
@@ -99,7 +101,8 @@ impl AgentBudgets {
 }
 
 impl Agents {
-    /// Charges a new agent against the principal's registration rate limit.
+    /// Applies the rate limit on registering new agents of one principal. `bytes` is the memory that the new agent
+    /// needs. Fails if the principal's agents register too fast.
     pub(crate) fn pace(
         &mut self,
         now: Now,
@@ -121,8 +124,9 @@ impl Agents {
         Ok(())
     }
 
-    /// Returns the next agent whose record to drop so that the principal has `bytes` free for a registering agent.
-    /// Returns `None` if enough is free, and an error if no record can be dropped.
+    /// Chooses an idle, disconnected agent whose record can be dropped, to free memory for a registering agent that
+    /// needs `bytes` of the principal's budget. Returns `None` if enough is free already. Fails if no record can be
+    /// dropped.
     pub(crate) fn next_to_forget(
         &mut self,
         known: Option<&AgentId>,
@@ -144,7 +148,8 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // The agent leaves the `away` list even if its record must be kept, so that later searches skip it.
+            // The agent was taken off `away`, the list of disconnected agents whose records may be dropped. Leave it
+            // off even if its record must be kept, so that later calls do not examine it again.
             agent.away_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));

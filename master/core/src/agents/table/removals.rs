@@ -6,7 +6,7 @@ use mezzo_types::AgentId;
 
 use super::Agents;
 
-/// An agent's position in the queue; never reused.
+/// An agent's position in the queue of agents to be marked unreachable. The numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 

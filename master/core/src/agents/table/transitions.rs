@@ -24,7 +24,7 @@ impl Agent {
         self.admitted = self.admitted.max(position);
     }
 
-    /// Returns the sequence position for the next launch or operation that the leader of `term` sends to the agent.
+    /// Returns the sequence number for the next launch or operation that the leader of `term` sends to the agent.
     pub(crate) fn next_launch(&mut self, term: u64) -> LaunchPosition {
         let previous = if self.last_launch.term == term { self.last_launch.sequence } else { 0 };
         self.last_launch = LaunchPosition { term, sequence: previous.saturating_add(1) };
@@ -42,8 +42,8 @@ impl Agent {
     pub(crate) fn confirm_operation(&mut self, steps: &[Conversion]) {
         match self.confirmed.convert(steps) {
             Ok(confirmed) => self.confirmed = confirmed,
-            // The operation does not apply to the agent's resources as the master knows them. The agent's next
-            // registration corrects them.
+            // The agent applied an operation that does not fit the master's record of its resources, so that record is
+            // wrong. The agent's next registration corrects it.
             Err(_) => self.doubtful = true,
         }
     }
@@ -53,7 +53,8 @@ impl Agent {
         self.doubtful = true;
     }
 
-    /// Replaces the total, and returns whether it changed.
+    /// Replaces the agent's total resources, which include the results of pending operations. Returns whether they
+    /// changed.
     pub(crate) fn correct_total(&mut self, total: &Resources) -> bool {
         let is_changed = self.total != *total;
         if is_changed {

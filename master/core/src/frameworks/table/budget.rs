@@ -21,8 +21,9 @@ use crate::validation::ConstraintsOfRoles;
 /// each.
 const BYTES_MAX: usize = 1 << 30;
 
-/// Maximum number of unknown frameworks, and of their roles, that one agent may report after the registry was lost. The
-/// master adopts them in one step, which blocks other requests.
+/// Limits on one agent registration: the number of reported frameworks that the master does not know, and the total
+/// number of their roles. Agents report such frameworks after the registry was lost. The master handles no other
+/// request while it adds them.
 const RETURNED_FRAMEWORKS_MAX: usize = 1000;
 const RETURNED_ROLES_MAX: usize = 20_000;
 
@@ -45,7 +46,7 @@ pub(super) struct FrameworkBudgets {
     bytes_max: usize,
 }
 
-/// Memory that a framework is charged to its principal's budget, in bytes.
+/// Number of bytes that a framework counts against the memory budget of its principal.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct FrameworkBytes {
     /// Size of the FrameworkInfo and the offer constraints.
@@ -98,7 +99,7 @@ impl FrameworkBudgets {
         self.add(framework);
     }
 
-    /// Adds the size of a task or executor to the principal's budget and to `own`, the framework's total.
+    /// Adds the size of a task or executor to the memory usage of its principal and of its framework (`own`).
     pub(super) fn keep(
         &mut self,
         principal: &Option<String>,
@@ -111,7 +112,7 @@ impl FrameworkBudgets {
         }
     }
 
-    /// Subtracts the size of a task or executor from the principal's budget and from `own`, the framework's total.
+    /// Subtracts the size of a task or executor from the memory usage of its principal and of its framework (`own`).
     pub(super) fn forget(
         &mut self,
         principal: &Option<String>,
@@ -211,8 +212,9 @@ impl Frameworks {
         self.budgets.keep(principal, bytes, operations.charge());
     }
 
-    /// Checks the number and size of the frameworks that a returning agent reports and that the master does not know.
-    /// They have no authenticated principal, so they count against the budget of unauthenticated callers.
+    /// Checks the number and size of the unknown frameworks in an agent's registration, before the master adds them.
+    /// These frameworks have no authenticated principal, so they count against the memory budget of unauthenticated
+    /// callers.
     pub(crate) fn check_returned(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());

@@ -24,7 +24,7 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) id: FrameworkId,
     pub(super) info: v1::FrameworkInfo,
     pub(super) principal: Option<String>,
-    /// Memory that the framework is charged to its principal's budget.
+    /// Number of bytes that the framework counts against the memory budget of its principal.
     pub(super) bytes: FrameworkBytes,
     /// The roles to which the framework is subscribed, derived from `info`.
     pub(super) roles: BTreeSet<String>,
@@ -81,8 +81,8 @@ impl Framework {
         }
     }
 
-    /// Takes over the tasks from the framework's previous record, when a follower applies a new registry entry for the
-    /// framework.
+    /// Moves the tasks from `before`, the framework's previous record, into this record. A follower master needs this
+    /// when a log entry replaces the framework's record.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
@@ -116,7 +116,8 @@ impl Framework {
         self.registered_unix_ns = record.since_unix_ns;
     }
 
-    /// Returns the update that writes the framework's current state to the API view.
+    /// Returns the update that writes the framework's current state to the API view (the copy of the state that serves
+    /// reads).
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
         ViewChange::Framework {

@@ -121,7 +121,8 @@ impl Master {
         }
     }
 
-    /// Builds the validation contexts and calls `check` with them.
+    /// Collects the state that is needed to validate an executor and its tasks, and runs the validation function
+    /// `check` on it. The last argument of `check` tells whether a task id is already in use.
     fn check_executor(
         &self,
         transaction: &AcceptTransaction,

@@ -125,7 +125,8 @@ impl Master {
                 })?;
             (left, operation.converted())
         } else {
-            // Try the conversion without allocation roles first, so that an error message does not mention them.
+            // Do a trial conversion on resources without allocation roles. Its only purpose is a simpler error message,
+            // which does not mention those roles.
             transaction
                 .remaining
                 .unallocated()

@@ -24,7 +24,8 @@ pub(super) struct AcceptTransaction {
     pub(super) remaining: Resources,
     /// Shared volumes in the offers, including volumes already in use: any number of tasks in this ACCEPT may use them.
     pub(super) shared: Resources,
-    /// Resized volumes. They return to the allocator and are not available to later operations.
+    /// Volumes that this ACCEPT has grown or shrunk. Later operations of the same ACCEPT cannot use them; they go back
+    /// to the allocator.
     pub(super) resized: Resources,
     /// Resources of the offers before the first operation.
     pub(super) offered: Resources,
@@ -121,9 +122,9 @@ impl Master {
         let mut raw =
             if task_infos.len() == decoded { task_infos } else { Default::default() }.iter();
         for operation in operations {
-            // Advance through the raw task bytes for every type of operation. An operation that is not a launch can
-            // still contain tasks. Without this step, the bytes of such a task would be sent in place of a validated
-            // task.
+            // `raw` has the encoded bytes of every task in the call, in order. Take this operation's share whatever its
+            // type, because an operation that is not a launch can still contain tasks. Otherwise the bytes of such an
+            // unvalidated task would be sent to the agent in place of a later, validated task.
             let (launched, grouped) = tasks_in(&operation);
             let launched: Vec<Bytes> = raw.by_ref().take(launched).cloned().collect();
             let grouped: Vec<Bytes> = raw.by_ref().take(grouped).cloned().collect();
@@ -214,8 +215,8 @@ impl Master {
         UnusedResources { agent, made, declined }
     }
 
-    /// Returns the sequence position for the agent's next launch or operation. The agent uses the position to apply
-    /// each message only once.
+    /// Returns the sequence number for the agent's next launch or operation. The agent uses the number to apply each
+    /// message only once.
     pub(crate) fn next_launch_position(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
         Some(self.agents.get_mut(agent)?.next_launch(self.term))
     }

@@ -33,7 +33,8 @@ pub const FIRST_FORMAT: u32 = 1;
 /// A feature that older masters do not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
-    /// Master records include release and format, so that the next leader knows them even for masters that are down.
+    /// The registry stores each master's release and the newest registry format that the master supports. A new leader
+    /// thus knows both even for masters that are down.
     MasterVersions,
     /// Agents may reregister with a task digest instead of task lists. Every master must support this, because any
     /// master may be the leader when an agent reregisters.
@@ -115,7 +116,8 @@ impl Master {
         )))
     }
 
-    /// Records the `release` and `format` of each listed `node_id`. Unlisted masters are unchanged.
+    /// Records the software release of each master in `said`, and the newest registry format that it supports. Masters
+    /// that are not listed stay unchanged.
     pub(crate) fn record_master_versions(&mut self, said: Vec<MasterRecord>) -> Outcome {
         let mut changed = Vec::new();
         for MasterRecord { node_id, release, format, .. } in said {
@@ -146,8 +148,8 @@ impl Master {
     fn raise_format(&mut self) {
         let common =
             self.masters.by_node.values().map(|master| master.format).min().unwrap_or_default();
-        // This master may already have been removed from the list of masters, so also limit the format to what this
-        // release supports.
+        // `common` covers only the listed masters, and this master may already have been removed from the list. So also
+        // cap it at the newest format that this master supports.
         let common = common.min(NEWEST_FORMAT);
         if common > self.masters.format {
             self.masters.format = common;

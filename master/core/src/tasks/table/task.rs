@@ -14,8 +14,8 @@ use crate::size;
 use crate::statistics::Statistics;
 use crate::tasks::from_master;
 
-/// Sequence position of a launch or operation among the messages sent to one agent. It consists of the leader's raft
-/// term and a counter within that term.
+/// Sequence number of a launch or operation among the messages sent to one agent. It consists of the leader's raft term
+/// and a counter within that term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LaunchPosition {
     pub(crate) term: u64,
@@ -40,9 +40,9 @@ pub(crate) struct Task {
     pub(crate) launch: LaunchPosition,
     pub(crate) executor: Option<ExecutorId>,
     /// True once the master has seen the TaskInfo, at launch or when the agent reregisters. This record does not store
-    /// the TaskInfo, because it is large; only the API view keeps its fields.
+    /// the TaskInfo, because it is large; only the API view (the copy of the state that serves reads) keeps its fields.
     pub(crate) described: bool,
-    /// Size of the TaskInfo fields that the API view stores.
+    /// Size of the TaskInfo fields that the API view (the copy of the state that serves reads) stores.
     pub(super) bytes: usize,
     /// Size of the task's largest stored status, which is charged to the principal's memory budget.
     pub(crate) status_bytes: usize,
@@ -63,12 +63,13 @@ pub(crate) struct Task {
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
-    /// State shown in the statistics and the API view. After a failover it is `None` until the agent reports the task.
+    /// State shown in the statistics and the API view (the copy of the state that serves reads). After a failover it is
+    /// `None` until the agent reports the task.
     pub(crate) counted: Option<TaskState>,
 }
 
 impl Task {
-    /// Creates a task of which only the ids and resources are known. `describe` accounts for the remaining details.
+    /// Creates a task record from its ids and resources. Call `describe` once the full `TaskInfo` is known.
     pub(crate) fn new(
         (framework, id): (FrameworkId, TaskId),
         agent: AgentId,
@@ -105,7 +106,8 @@ impl Task {
         self.bytes = size::description_bytes(info);
     }
 
-    /// Returns the memory that the task is charged to its principal's budget: its description plus its largest status.
+    /// Returns the number of bytes that the task counts against its principal's memory budget: the stored `TaskInfo`
+    /// fields plus the task's largest status.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.status_bytes
     }
@@ -208,7 +210,7 @@ impl Task {
     }
 }
 
-/// Returns a copy without secrets, for the API view.
+/// Returns a copy without secrets, for the API view (the copy of the state that serves reads).
 pub(crate) fn shown<T: HasSecrets>(whole: &T) -> T {
     let mut shown = whole.clone();
     shown.withhold_secrets();

@@ -62,8 +62,8 @@ fn limits_reservation_labels_by_decoded_size() {
     let refused = rig.cluster.operate(&rig.agent, labelled("", 20_000)).expect_err("too large");
     assert!(refused.to_string().contains("the role 'web'"), "{refused}");
 
-    // An agent that already exceeds the limit, because an earlier release accepted these labels, can still take
-    // operations.
+    // An earlier release accepted reservations with this many labels, so an agent can already be over the size limit.
+    // Operations on such an agent must still succeed.
     let mut total = crate::tests::cluster::resources("cpus:3.999;mem:1024;disk:1000");
     total.extend(labelled("", 50_000).reserve.expect("set").resources);
     let last = LaunchPosition::default();
