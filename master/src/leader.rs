@@ -49,8 +49,8 @@ mod slow_frameworks;
 /// Maximum number of inputs that the loop processes before it commits their changes together (one round). The limit
 /// keeps a flood of inputs from starving the loop's other work.
 const ROUND_INPUTS: usize = 512;
-/// Time limit for the inputs of one round. Without it, a mass re-registration of agents would delay every other
-/// request in the round.
+/// Maximum time that the loop spends on inputs before it commits their changes together (one round). Without the limit,
+/// a mass re-registration of agents would delay every other request in the same round.
 const ROUND_TIME: Duration = Duration::from_millis(4);
 
 /// Maximum number of uncommitted log entries. Further commands are batched into the next entry, so a slow disk
@@ -108,7 +108,7 @@ impl Outgoing {
 
 /// Interface from the leader loop to the replicated log.
 pub(crate) trait Log {
-    /// Appends an entry; it is reported back when committed.
+    /// Appends an entry to the log. The loop receives a `Notice::Committed` when the entry is committed.
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()>;
 
     /// Asks a quorum to confirm the leadership; the confirmation arrives with `token`. Returns false if this
@@ -462,8 +462,9 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Fails a message that depends on a command which is not in the log. A stream or link is closed, so that
-    /// the framework or agent reconnects and starts from the logged state.
+    /// Handles an outgoing message that depends on a command which was too large for the log. A request gets an error
+    /// response instead. A framework's stream or an agent's link is closed, so that the peer reconnects and continues
+    /// from the state in the log.
     fn refuse_unlogged(&mut self, to: Destination, outgoing: Outgoing) {
         const REASON: &str = "the request is too large to be written to the replicated log; \
                               split it into smaller requests";
@@ -485,8 +486,8 @@ impl<L: Log> Leader<L> {
         if !self.unlogged.is_empty() && self.unlogged.contains(&after) {
             return self.refuse_unlogged(to, outgoing);
         }
-        // Heartbeats and pings bypass messages that wait for a commit, but must not precede the first message
-        // of a stream or link.
+        // Send heartbeats and pings at once, ahead of messages that wait for a commit. The exception is a connection
+        // whose first message (SUBSCRIBED or `Registered`) has not been sent yet, because that message must come first.
         if self.greeted.contains(&to) && outgoing.is_heartbeat() {
             return self.deliver(to, outgoing);
         }

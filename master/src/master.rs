@@ -104,8 +104,9 @@ pub enum MasterError {
     StartAgain(#[source] WriteError),
 }
 
-/// Runs a master until `shutdown` resolves. `heartbeat` creates a watchdog for each phase of the main loop.
-/// `ready` receives the listening address: once a single master leads, or once a master with peers serves.
+/// Runs a master until `shutdown` resolves. `heartbeat` creates the sender of systemd watchdog pings; it is called each
+/// time the master starts to follow or to lead. `ready` is called once with the listening address. A single master
+/// calls it after becoming the leader, and a master with peers calls it as soon as it serves requests.
 ///
 /// # Errors
 /// See [`MasterError`].
@@ -137,7 +138,8 @@ pub async fn run(
              listening"
         );
         let mut first = lists.clone();
-        // `shutdown` is polled again later, but only if it did not complete here.
+        // A completed future must not be polled again. That cannot happen to `shutdown`, because this function returns
+        // if `shutdown` completes here.
         tokio::select! {
             () = first.changed() => {}
             () = &mut shutdown => return Ok(()),
@@ -315,8 +317,8 @@ async fn terms(
     }
 }
 
-/// Rebuilds the hot standby from the store after this master has lost the leadership. While the master led, committed
-/// entries were applied only to the store.
+/// Rebuilds the hot standby (a follower's in-memory copy of the state) from the store, after this master has lost the
+/// leadership. While the master led, it had no standby and applied committed entries only to the store.
 async fn reread(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
     let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
     let read = move || {
@@ -332,7 +334,7 @@ async fn reread(shared: &SharedState, replica: &Replica) -> Result<Standby, Mast
     }
 }
 
-/// Follows until this master is elected and returns the term, or `None` at shutdown.
+/// Runs this master as a follower until it is elected. Returns the term in which it leads, or `None` at shutdown.
 async fn follow(
     shared: &SharedState,
     replica: &mut Replica,
@@ -349,7 +351,8 @@ async fn follow(
     let following = replica.follow(standby, reload, role);
     tokio::pin!(following);
     loop {
-        // `following` is pinned and resumes; the other arms are cancel-safe.
+        // Cancel-safe: `following` is pinned outside the loop, so it keeps its progress when another arm completes
+        // first. The other arms lose nothing when they are cancelled.
         tokio::select! {
             biased;
             () = heartbeat.due() => {}

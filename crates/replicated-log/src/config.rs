@@ -43,8 +43,8 @@ impl fmt::Debug for GroupId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FoundingTag(pub [u8; 32]);
 
-/// The column families in which the application (the log's consumer) keeps its state. The log reads and replaces these
-/// families to send and install snapshots.
+/// The column families in which the application (the code that uses the log) keeps its state. The log reads and
+/// replaces these families to send and install snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateFamilies {
     /// The column families that make up the state. All nodes must list the same families in the same order. A
@@ -68,8 +68,8 @@ pub enum Campaigns {
 /// Configuration of one node of a replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new
-    /// id, because it has forgotten its votes.
+    /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new id. Under
+    /// its old id it could vote twice in one term, because it has forgotten its votes.
     pub node_id: u64,
     /// The initial members of a new group, including this node; identical on all founders. Empty for a node
     /// that joins an existing group. Sets the members only if the store has no log yet.
@@ -97,8 +97,8 @@ pub struct Config {
     /// the same ticks, a node behaves identically.
     pub seed: u64,
     pub campaigns: Campaigns,
-    /// Metadata for the consumers on other nodes, such as the version. It is sent on every connection and read
-    /// with [`Log::heard`](crate::Log::heard). Ignored if larger than [`MAX_ABOUT_BYTES`].
+    /// Metadata for the applications on other nodes, such as the version. It is sent on every connection and read with
+    /// [`Log::heard`](crate::Log::heard). Ignored if larger than [`MAX_ABOUT_BYTES`].
     pub about: Vec<u8>,
     /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
     /// [`service`](crate::grpc::service) runs.
@@ -132,7 +132,8 @@ impl Config {
         }
     }
 
-    /// Returns the hash of the founders, or `None` if this node founds a group alone or joins a group.
+    /// Returns a hash of the initial members (`founders`) and the bootstrap data (`founding`). Returns `None` if this
+    /// node is the only initial member or joins an existing group.
     pub(crate) fn founding_tag(&self) -> Option<FoundingTag> {
         if self.founders.len() < 2 {
             return None;

@@ -1,4 +1,4 @@
-//! Executes the effects of the raft node: delivers events to the consumer, and sends messages and snapshots to other
+//! Executes the effects of the raft node: delivers events to the application, and sends messages and snapshots to other
 //! nodes.
 
 use std::sync::PoisonError;
@@ -11,15 +11,15 @@ use crate::events::{EventSender, bytes_of};
 use crate::source;
 use crate::transport::{Inbox, Transport};
 
-/// Maximum number of events, and of their bytes, that are buffered before they are sent to the consumer. A round with
-/// more events is delivered in several batches.
+/// Maximum number of events, and of their bytes, that are buffered before they are sent to the application. At either
+/// limit, the buffer is flushed early.
 const TOLD_AT_ONCE: usize = 1024;
 const TOLD_BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Routes effects to the consumer and to other nodes.
+/// Routes effects to the application and to other nodes.
 pub(crate) struct Dispatcher {
     pub events: EventSender,
-    /// Buffered events of the current round.
+    /// Events that were not sent to the application yet; see `flush`.
     told: Vec<LogEvent>,
     told_bytes: usize,
     transport: Box<dyn Transport>,
@@ -36,7 +36,7 @@ impl Dispatcher {
     pub fn dispatch(&mut self, effect: Effect) {
         match effect {
             Effect::Tell(event) => {
-                // The node blocks until the consumer has handled `Restoring`, so that event must be flushed
+                // The node blocks until the application has handled `Restoring`, so that event must be flushed
                 // immediately.
                 let is_question = matches!(event, LogEvent::Restoring { .. });
                 self.told_bytes += bytes_of(&event);
@@ -52,7 +52,7 @@ impl Dispatcher {
         }
     }
 
-    /// Sends the buffered events to the consumer. Call this at the end of each round.
+    /// Sends the buffered events to the application. Call this after each batch of inputs has been processed.
     pub fn flush(&mut self) {
         if !self.told.is_empty() {
             self.events.send(self.told.drain(..));

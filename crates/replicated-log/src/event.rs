@@ -1,4 +1,4 @@
-//! Events that the log delivers to its consumer.
+//! Events that the log delivers to the application, the state machine that uses the log.
 
 use std::sync::mpsc;
 
@@ -23,13 +23,13 @@ pub enum LogEvent {
     Dropped { token: u64, reason: DropReason },
 
     /// The proposal with this token may or may not be committed. Either a snapshot was installed
-    /// ([`LogEvent::Restored`]), and the consumer must look for the proposal's effect in the restored state, or this
+    /// ([`LogEvent::Restored`]), and the application must look for the proposal's effect in the restored state, or this
     /// node was removed ([`LogEvent::Removed`]).
     Uncertain { token: u64 },
 
     /// A linearizable read is ready. `index` covers every write acknowledged before the call to
-    /// [`Log::read_index`](crate::Log::read_index), and all entries up to `index` have been delivered. A
-    /// consumer that applies events in order may now serve the read from its state.
+    /// [`Log::read_index`](crate::Log::read_index), and all entries up to `index` have been delivered. An application
+    /// that applies events in order may now serve the read from its state.
     ReadIndex { token: u64, index: u64 },
 
     /// The membership has changed. `token` is the token passed to
@@ -40,20 +40,20 @@ pub enum LogEvent {
     /// be stopped.
     Removed,
 
-    /// The log is waiting to install a snapshot. The consumer must flush its pending writes, stop writing, and
-    /// call [`StateHold::release`]; [`LogEvent::Restored`] follows. Dropping the hold instead stops the log
-    /// without installing the snapshot.
+    /// The log is waiting to install a snapshot. The application must flush its pending writes, stop writing, and call
+    /// [`StateHold::release`]; [`LogEvent::Restored`] follows. Dropping the hold instead stops the log without
+    /// installing the snapshot.
     Restoring { hold: StateHold },
 
-    /// A snapshot up to and including `index` is installed. The consumer must discard its in-memory state and
-    /// reload it from the store. Later entries follow.
+    /// A snapshot up to and including `index` is installed. The application must discard its in-memory state and reload
+    /// it from the store. Later entries follow.
     Restored { index: u64 },
 
     /// The log has failed; no events follow. The outcome of pending proposals is unknown until a restart.
     Failed { error: LogError },
 }
 
-/// Keeps the log from replacing the consumer's state with a snapshot until the consumer calls
+/// Keeps the log from replacing the application's state with a snapshot until the application calls
 /// [`release`](Self::release).
 #[derive(Debug)]
 #[must_use = "the replicated log stops if the hold is dropped without calling `release`"]
@@ -68,7 +68,7 @@ impl StateHold {
         (Self { released }, move || receiver.recv().map_err(|_| ()))
     }
 
-    /// Lets the log replace the state. The consumer must not read or write the state again until it receives
+    /// Lets the log replace the state. The application must not read or write the state again until it receives
     /// [`LogEvent::Restored`].
     pub fn release(self) {
         // If the log has stopped in the meantime, there is nothing to release.

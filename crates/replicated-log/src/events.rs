@@ -1,6 +1,6 @@
-//! The channel from the log's thread to its consumer, bounded by event count and by bytes.
+//! The channel from the log's thread to the application, bounded by event count and by bytes.
 //!
-//! Events are sent in batches, so the consumer wakes once per round instead of once per event.
+//! Events are sent in batches, so the application wakes once per batch instead of once per event.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use crate::event::LogEvent;
 
 /// Maximum number of queued events, and of their payload bytes. At the limit the log's thread blocks, so a slow
-/// consumer throttles its own proposals instead of filling memory.
+/// application throttles its own proposals instead of filling memory.
 const EVENTS: usize = 4096;
 const EVENT_BYTES: usize = 64 << 20;
 
@@ -24,7 +24,7 @@ struct Channel {
     state: Mutex<State>,
     /// Wakes the log's thread when space becomes free.
     freed: Condvar,
-    /// Wakes a blocking consumer when events arrive.
+    /// Wakes the thread that waits in `blocking_recv` when events arrive.
     filled: Condvar,
 }
 
@@ -34,7 +34,7 @@ struct State {
     bytes: usize,
     /// True while the log's thread waits for free space in the channel.
     is_full: bool,
-    /// Wakes an async consumer.
+    /// Wakes the task that waits for events in `recv` or `recv_many`.
     waker: Option<Waker>,
     /// The sender was dropped.
     is_ended: bool,
@@ -60,7 +60,7 @@ impl Channel {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wakes the consumer after events were added or the channel was closed.
+    /// Wakes the application after events were added or the channel was closed.
     fn notify(&self, mut state: MutexGuard<'_, State>) {
         let waker = state.waker.take();
         drop(state);
@@ -103,7 +103,7 @@ impl EventSender {
             let bytes = bytes_of(&event);
             while state.is_full_for(bytes) && !state.is_abandoned {
                 state.is_full = true;
-                // Wake the consumer so that it frees space.
+                // Wake the application so that it frees space.
                 self.channel.notify(state);
                 let full = self.channel.state();
                 state = self

@@ -29,7 +29,7 @@ mod proto {
 pub use peers::{Connecting, Peers};
 pub use service::service;
 
-/// Maximum message size. Fits a full round of proposals, or one payload of maximum size.
+/// Maximum size of a gRPC message. Large enough for a full batch of log entries, or for one payload of maximum size.
 const MESSAGE_BYTES: usize = 64 << 20;
 
 /// Timeout for connecting, and for the first message on a stream.

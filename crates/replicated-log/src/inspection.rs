@@ -8,8 +8,8 @@ use crate::config::GroupId;
 use crate::membership::MembershipChange;
 use crate::records::{self, BASE, CONF_STATE, GROUP, HARD_STATE, NODE, RecordError, entry_key};
 
-/// The contents and inconsistencies of a stopped log. Unreadable records count as missing and are listed in
-/// `faults`.
+/// The result of inspecting the records of a log that is not running: its contents and its inconsistencies. Unreadable
+/// records count as missing and are listed in `faults`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Inspection {
     pub node_id: Option<u64>,
@@ -42,7 +42,7 @@ pub struct Kept {
 /// The content of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// A payload proposed by the consumer.
+    /// A payload that the application passed to [`Log::propose`](crate::Log::propose).
     Payload(Vec<u8>),
     Change(MembershipChange),
     /// The group id, proposed by the first leader.
@@ -52,7 +52,7 @@ pub enum Content {
 }
 
 impl Inspection {
-    /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the consumer's applied index.
+    /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's applied index.
     pub fn of(state: &Records, entries: &Records, applied: u64) -> Self {
         let conf_state = decoded::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
@@ -150,7 +150,8 @@ impl Inspection {
     fn check_ends(&mut self, applied: u64) {
         let last = self.last();
         let of_last = self.entries.last().map_or(self.dropped.1, |entry| entry.term);
-        // Entry 1 never holds a proposal, so it counts as applied even if the consumer has applied nothing.
+        // The first log entry (index 1) never holds an application payload, so it counts as applied even if the
+        // application has applied nothing.
         let in_state = applied.max(records::FOUNDING.0.min(last));
         if in_state < self.dropped.0 {
             self.faults.push(format!(

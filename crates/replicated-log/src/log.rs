@@ -39,8 +39,8 @@ impl Drop for Handle {
 impl Log {
     /// Opens or creates a single-node log in `store`, and starts its thread.
     ///
-    /// `applied` is the index of the last [`LogEvent::Committed`](crate::LogEvent::Committed) that the consumer
-    /// has applied to the same store, or 0. Later entries are delivered again, followed by
+    /// `applied` is the index of the last [`LogEvent::Committed`](crate::LogEvent::Committed) that the application has
+    /// applied to the same store, or 0. Later entries are delivered again, followed by
     /// [`LogEvent::Leader`](crate::LogEvent::Leader).
     ///
     /// # Errors
@@ -160,8 +160,8 @@ impl Log {
         self.handle.inbox.leadership.subscribe()
     }
 
-    /// Reports that the consumer has applied entries up to `index` to the store, so that the log may compact
-    /// them. An unsynced write is enough.
+    /// Reports that the application has applied entries up to `index` to the store, so that the log may compact them.
+    /// An unsynced write is enough.
     pub fn applied(&self, index: u64) {
         self.queue().applied(index);
     }

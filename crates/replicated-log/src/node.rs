@@ -45,10 +45,12 @@ use crate::pending::Pending;
 use crate::spool::{self, Spool};
 use crate::storage::LogStorage;
 
-/// Maximum bytes of committed entries read per round. Bounds the memory of a long replay.
+/// Maximum total size of the committed entries in one raft `Ready`. Limits the memory that the replay of a long log
+/// takes.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// Maximum bytes of entries per message, unless a single entry is larger. Matches one round of proposals.
+/// Maximum bytes of entries per message, unless a single entry is larger. Equals the size of the largest batch of
+/// proposals that the log's thread takes from its queue.
 const MESSAGE_BYTES: u64 = 4 << 20;
 
 /// Maximum number of in-flight append messages per follower.
@@ -74,9 +76,9 @@ pub struct Node {
     told_removed: bool,
     /// The term in which this node has proposed an id for the group.
     founding: Option<u64>,
-    /// Index of the last entry that was delivered to the consumer or is already part of the consumer's state.
+    /// Index of the last entry that was delivered to the application or is already part of the application's state.
     delivered: u64,
-    /// Index of the last entry that the consumer has applied to the store.
+    /// Index of the last entry that the application has applied to the store.
     applied: u64,
     /// A received snapshot that is being passed to raft.
     arrived: Option<Spool>,
@@ -88,8 +90,8 @@ impl Node {
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
         let applied = storage.effective_applied(applied);
-        // Entry 1 counts as applied, but a single-node group may not have committed it yet. Raft requires that the
-        // applied index does not exceed the commit index.
+        // `effective_applied` counts the first log entry as applied, but a single-node group may not have committed
+        // that entry yet. Raft requires that the applied index does not exceed the commit index.
         let applied = applied.min(storage.hard_state().commit);
         let raft_config = raft::Config {
             id: config.node_id,
@@ -104,8 +106,9 @@ impl Node {
             max_uncommitted_size: UNCOMMITTED_BYTES,
             check_quorum: true,
             pre_vote: true,
-            // Followers learn the commit index from the next append or heartbeat, which saves each a message, a
-            // write and a wake-up per round. Membership changes are still broadcast immediately.
+            // Send no extra message when the commit index advances. Followers learn the index from the next append or
+            // heartbeat, which saves each follower a message, a write and a wake-up per commit. The commit of a
+            // membership change is still broadcast immediately.
             skip_bcast_commit: true,
             ..raft::Config::default()
         };
@@ -162,7 +165,8 @@ impl Node {
         Ok(())
     }
 
-    /// Like [`Node::drive`], but a leader does not wait for its entries to be synced. See [`Node::is_writing`].
+    /// Like [`Node::drive`], but on a leader returns without waiting until the new entries are synced to disk.
+    /// [`Node::is_writing`] tells whether unsynced entries remain.
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.notify_removed(emit);
         loop {
@@ -189,7 +193,7 @@ impl Node {
         let mut synced_messages = ready.take_persisted_messages();
         if is_vote_new {
             // Hold back all messages until the new term and vote are synced. A sole voter becomes leader within one
-            // round, and raft would send the new term's entries to a learner before the term is durable. After a
+            // `Ready`, and raft would send the new term's entries to a learner before the term is durable. After a
             // crash the node could then lead in the same term again.
             synced_messages.append(&mut messages);
         }
@@ -198,8 +202,8 @@ impl Node {
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
         }
-        // Membership changes apply only between rounds, so defer a change and all later entries to the end of
-        // this round.
+        // A membership change must not be applied in the middle of a `Ready`. Defer the first change, and all committed
+        // entries after it, until the rest of this `Ready` is processed.
         let mut committed = ready.take_committed_entries();
         let is_change = |entry: &Entry| entry.entry_type() != EntryType::EntryNormal;
         let mut later = committed
@@ -207,14 +211,16 @@ impl Node {
             .position(is_change)
             .map_or_else(Vec::new, |change| committed.split_off(change));
         self.deliver(committed, emit)?;
-        // Only a leader's normal entries may be synced in the background.
+        // Decide whether the write may be synced in the background. That is allowed only on a leader, and only if this
+        // `Ready` has no new term or vote, no membership change and no snapshot.
         let is_plain = self.is_leader()
             && !is_vote_new
             && later.is_empty()
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
         if !is_plain {
-            // Wait for the background writes first: advancing this round tells raft that they are durable too.
+            // Wait for the earlier background syncs first: advancing this `Ready` tells raft that all earlier writes
+            // are durable too.
             self.await_writes()?;
         }
         if ready.snapshot().is_empty() {
@@ -223,8 +229,8 @@ impl Node {
             self.install(&ready, emit)?;
         }
         if self.is_writing() {
-            // A background sync is running. Rounds with votes or membership changes were synced above and never get
-            // here. Raft counts this round's entries as durable only after `finish_write`.
+            // Some writes are not synced yet. A `Ready` with a vote or a membership change was synced above and never
+            // gets here. Raft counts the entries of this `Ready` as durable only after `finish_write`.
             debug_assert!(synced_messages.is_empty() && later.is_empty());
             self.raw.advance_append_async(ready);
         } else {
@@ -241,8 +247,8 @@ impl Node {
         Ok(())
     }
 
-    /// Persists a round's entries and hard state. Waits for the sync, unless the round has only a leader's
-    /// normal entries (`is_plain`).
+    /// Writes the entries and the hard state of `ready` to the store. Waits for the disk sync unless `is_plain` is set,
+    /// which means that this node leads and `ready` has no vote, membership change or snapshot.
     fn persist(&mut self, ready: &mut Ready, is_plain: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
         if is_plain && !sync {

@@ -19,7 +19,8 @@ pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 pub const MAX_QUEUED: usize = 65_536;
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Target payload bytes per round. A round is one store batch and one sync.
+/// Target size in bytes of the proposals that the log's thread takes from the queue at once. They are written in one
+/// store batch and share one disk sync.
 const ROUND_BYTES: usize = 4 << 20;
 
 /// Maximum number of queued messages from other nodes, and of their bytes. Raft resends dropped messages.
@@ -83,13 +84,13 @@ pub(crate) struct StateSent {
 pub(crate) struct Work {
     pub proposals: Vec<Proposal>,
     pub messages: Vec<PeerMessage>,
-    /// Finished transfers. Process these before the messages, because a node's response to a snapshot must
-    /// follow the end of the transfer.
+    /// Outcomes of finished snapshot transfers. Process them before `messages`, because raft must learn that a transfer
+    /// has ended before it sees the recipient's response to the snapshot.
     pub sent: Vec<StateSent>,
     pub commands: Vec<Command>,
-    /// Number of the leader's last synced round, if it has changed.
+    /// The highest raft `Ready` number whose write has been synced in the background, if it has changed.
     pub written: Option<u64>,
-    /// The consumer's applied index, if it has changed.
+    /// The application's applied index, if it has changed.
     pub applied: Option<u64>,
 }
 
@@ -176,7 +177,8 @@ impl Queue {
         true
     }
 
-    /// Queues a command from the consumer. Fails if [`MAX_COMMANDS`] commands are already queued.
+    /// Queues a request that was made through a [`Log`](crate::Log) method, such as a read or a membership change.
+    /// Fails if [`MAX_COMMANDS`] commands are already queued.
     pub fn ask(&self, command: Command) -> Result<(), ProposeError> {
         if self.state().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
@@ -184,7 +186,8 @@ impl Queue {
         self.command(command)
     }
 
-    /// Queues a command from the transport. These commands need no limit, because each peer causes only a few.
+    /// Queues a command without checking the queue's limit. The transport uses this to report lost connections and
+    /// messages. Those reports need no limit, because each peer causes only a few.
     pub fn command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state();
         if state.closed {
@@ -206,7 +209,8 @@ impl Queue {
         }
     }
 
-    /// Reports that the leader's rounds up to `number` are synced.
+    /// Tells the log's thread that a background sync has finished: all writes up to the raft `Ready` with this `number`
+    /// are durable.
     pub fn written(&self, number: u64) {
         let mut state = self.state();
         let was_idle = state.is_idle();
@@ -214,7 +218,7 @@ impl Queue {
         self.wake(state, was_idle);
     }
 
-    /// Records the consumer's applied index. Does not wake the thread, which needs it only for its next write.
+    /// Records the application's applied index. Does not wake the thread, which needs it only for its next write.
     pub fn applied(&self, index: u64) {
         let mut state = self.state();
         state.applied = state.applied.max(Some(index));

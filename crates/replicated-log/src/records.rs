@@ -44,8 +44,9 @@ pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 /// is empty.
 pub(crate) const MET: &[u8] = b"met/";
 
-/// Index and term at which the log of a group with several founders starts. This index holds no proposal and counts
-/// as compacted. A joining node with an empty log therefore always gets a snapshot, which lists the members.
+/// Index and term of the first log position in a group with several initial members. No entry is stored at this index:
+/// it counts as already compacted. The leader therefore always sends a joining node a snapshot, from which that node
+/// learns the group's members.
 pub(crate) const FOUNDING: (u64, u64) = (1, 1);
 
 /// Returns the group id in an entry's context, if any. The first leader replicates the id in the context of an entry

@@ -19,8 +19,8 @@ const TERMS_SKIPPED: u64 = 1000;
 /// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts
 /// them as a single-node log. An intact log is not changed.
 ///
-/// `applied` is the consumer's applied index; if it is unknown, all remaining entries are delivered again.
-/// Returns the applied index to start with and a description of each loss.
+/// `applied` is the application's applied index; if it is unknown, all remaining entries are delivered again. Returns
+/// the applied index to start with and a description of each loss.
 pub fn repair(
     state: &mut Records,
     entries: &mut Records,
@@ -39,7 +39,8 @@ pub fn repair(
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
         .unwrap_or(0);
-    // Keep only the entries before the first gap, because entries must be delivered without gaps.
+    // Keep only an unbroken run of entries: the log must deliver entries without gaps, so the entries after a missing
+    // entry are unusable.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
     let mut kept: BTreeMap<u64, Entry> = run(&sound, start);
     let mut base_index = start;
@@ -105,8 +106,9 @@ pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, ter
     put_alone(state, node_id, hard_state, base, last);
 }
 
-/// Returns the records of an empty single-node log for a state that is applied up to `index`, with term
-/// `index_term`. The node will lead in a term above `term`.
+/// Returns the records of a new single-node log without entries, which continues after entry `index` of term
+/// `index_term`. Use it for application state that already includes the entries up to `index`. The node will lead in a
+/// term above `term`.
 pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Records {
     let mut state = Records::new();
     // A snapshot must cover at least one entry.
@@ -122,7 +124,8 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Reco
     state
 }
 
-/// Makes this node the only member. Membership changes in entries up to `last` will be ignored.
+/// Writes the records that make `node_id` the only member of a new group. The membership changes in log entries up to
+/// index `last` will be ignored when those entries are replayed.
 fn put_alone(
     state: &mut Records,
     node_id: u64,
@@ -138,7 +141,8 @@ fn put_alone(
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
     state.remove(FOUNDERS);
-    // Also replace the hash of the founders (the founding tag), to reject founders that never learned the old group id.
+    // Also replace the hash of the initial members (the founding tag). An initial member that never learned the old
+    // group id is checked against that hash instead, and must be rejected too.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(MET));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());

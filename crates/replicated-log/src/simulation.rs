@@ -26,7 +26,8 @@ pub fn describe(message: &[u8]) -> String {
     format!("{kind:?}{answer}, term {term}, index {index}, {entries} entries, commit {commit}")
 }
 
-/// Checks that the sender's store contains the term, vote and entries that a message vouches for.
+/// Checks that the sender has persisted the state that a raft message claims: its term, its vote and the entries that
+/// it acknowledges.
 ///
 /// # Errors
 /// The store lacks some of them, or cannot be read.
@@ -42,7 +43,7 @@ pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
 fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
     let kind = message.get_msg_type();
     if matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse) {
-        // Pre-votes carry a future term that is not persisted.
+        // Nothing to check: a pre-vote message carries the term of a future election, which is never persisted.
         return Ok(true);
     }
     let HardState { term, vote, .. } = load(store, HARD_STATE)?.unwrap_or_default();

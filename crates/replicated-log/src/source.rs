@@ -25,7 +25,7 @@ pub fn send_state(
     let group = found.group.ok_or_else(|| unfit("the raft group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::number(&view, family, key)?.unwrap_or(0);
-    // Entry 1 never holds a proposal, so it counts as applied.
+    // The first log entry (index 1) never holds an application payload, so it always counts as applied.
     let index = applied.max(FOUNDING.0);
     let term = if index == found.base.index {
         found.base.term
@@ -35,7 +35,8 @@ pub fn send_state(
             .ok_or_else(|| unfit(&format!("entry {index} is applied but missing from the log")))?
             .term
     };
-    // Omit trailing empty families, which nodes of an older release may not know.
+    // Omit empty column families from the end of the list. A node of an older release may not know the newest families,
+    // and would reject a snapshot that names them.
     let mut families = state.families.as_slice();
     while let Some((last, before)) = families.split_last()
         && view.scan(last, b"").next().is_none()

@@ -18,8 +18,9 @@ use crate::records::FOUNDING;
 /// outlives the process.
 const FILE: &str = "arriving-state";
 
-/// Maximum number of entries by which a snapshot's last membership change may be ahead of its last applied entry. The
-/// change can be ahead because the consumer may not have applied all committed entries yet.
+/// Sanity limit for a received snapshot: the maximum distance, in log entries, from its last applied entry to its last
+/// membership change. The change can be the later of the two, because the log applies membership changes itself while
+/// the application may lag behind.
 const ENTRIES_AHEAD: u64 = 1 << 32;
 
 /// An incoming snapshot. Dropping it frees the file.
@@ -52,7 +53,8 @@ impl Spool {
             return Err(damaged("the first frame is not a header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
-        // A sender of an older release may lack the last families; they count as empty.
+        // The sender's column families must be a prefix of this node's families. A sender of an older release may lack
+        // the newest families, which then count as empty.
         let is_ours = families.len() >= header.families.len()
             && header.families.iter().zip(&families).all(|(theirs, ours)| theirs == ours);
         if !is_ours {
@@ -146,8 +148,8 @@ impl Spool {
         &self.header
     }
 
-    /// Returns a batch that replaces the consumer's families with the snapshot, and verifies the checksum
-    /// again. The consumer must have stopped writing.
+    /// Returns a batch that replaces the application's families with the snapshot, and verifies the checksum again. The
+    /// application must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
         if !self.whole {
             return Err(damaged("the snapshot's end frame is missing"));

@@ -1,7 +1,7 @@
 //! Implements raft's `Storage` on the store. All changes to a running log's entries and raft state go through here.
 //!
 //! Three rules make it crash-safe:
-//! 1. The entries and hard state of one round go into one batch, as do all changes of a compaction.
+//! 1. The entries and hard state of one raft `Ready` go into one batch, as do all changes of a compaction.
 //! 2. Batches keep their order.
 //! 3. After a crash the commit index and the applied index can each be too low, but never too high.
 //!    [`LogStorage::open`] raises the commit index to the highest index proven committed.
@@ -37,7 +37,7 @@ pub(crate) struct LogStorage {
     /// The first index and the term of each run of entries with the same term, in log order. Empty if and only if
     /// there are no entries.
     terms: VecDeque<(u64, u64)>,
-    /// The location of the consumer's state, if snapshots are enabled.
+    /// The column families that hold the application's state. Without them the log cannot send or install snapshots.
     state: Option<StateFamilies>,
     /// Outgoing snapshot transfers; used to delay raft's retries.
     pub transfers: Transfers,
@@ -136,8 +136,8 @@ impl LogStorage {
         Ok(())
     }
 
-    /// Returns `applied`, raised to 1 unless the log is empty. Entry 1 never holds a proposal, so it counts as
-    /// applied.
+    /// Returns the applied index to use: `applied`, but at least 1 if the log is not empty. The first log entry
+    /// (index 1) never holds an application payload, so it always counts as applied.
     pub fn effective_applied(&self, applied: u64) -> u64 {
         applied.max(FOUNDING.0.min(self.last()))
     }
@@ -197,7 +197,7 @@ impl LogStorage {
         self.hard_state.commit = self.hard_state.commit.max(commit);
     }
 
-    /// Writes a round's entries and hard state in one batch, without syncing.
+    /// Writes the entries and the hard state of one raft `Ready` in one batch, without syncing.
     pub fn persist(
         &mut self,
         entries: Vec<Entry>,
@@ -248,8 +248,8 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Installs a snapshot in one synced batch. `state` replaces the consumer's families. The hard state,
-    /// members and log bounds must change atomically, or raft 0.7 could not restart after a crash.
+    /// Installs a snapshot in one synced batch. `state` replaces the application's families. The hard state, members
+    /// and log bounds must change atomically, or raft 0.7 could not restart after a crash.
     pub fn install(
         &mut self,
         base: SnapshotMetadata,
@@ -265,8 +265,8 @@ impl LogStorage {
         }
         self.hard_state.commit = self.hard_state.commit.max(base.index);
         self.conf_state = base.conf_state.clone().unwrap_or_default();
-        // The snapshot's membership may be newer than its state. The entry with that membership change then arrives
-        // later, and is skipped because of `conf_index`.
+        // The snapshot's member list may include a membership change from after the snapshot's last entry. The leader
+        // still sends the log entry with that change later. `conf_index` makes this node skip that entry.
         self.conf_index = conf_index;
         self.group = Some(group);
         self.base = base;
@@ -336,8 +336,8 @@ impl LogStorage {
         let dropped = (index - self.base.index) as usize;
         self.bytes -= self.sizes.drain(..dropped).map(u64::from).sum::<u64>();
         self.tail.drop_to(index);
-        // Update `terms`: drop the runs that were compacted entirely, and make the first remaining run start at the
-        // first retained entry.
+        // `terms` holds the first index of each term. Drop the terms whose entries were all compacted, and make the
+        // first remaining term start at the first retained entry.
         while self.terms.get(1).is_some_and(|(start, _)| *start <= index + 1) {
             self.terms.pop_front();
         }
@@ -554,8 +554,8 @@ impl Storage for LogStorage {
         Ok(self.last())
     }
 
-    /// Returns only the snapshot metadata, for a peer that needs compacted entries. The data is read later, so
-    /// it may be newer, and is sent separately (see [`crate::source`]).
+    /// Called by raft for a peer that needs compacted entries. Returns only the snapshot's metadata. The snapshot's
+    /// data is read later and sent separately (see [`crate::source`]), so the data may be newer than this metadata.
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let later = raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
         if !self.transfers.is_due(to, self.hard_state.term) {
@@ -565,8 +565,9 @@ impl Storage for LogStorage {
             return Err(later);
         };
         let index = self.effective_applied(records::number(&self.store, family, key)?.unwrap_or(0));
-        // The stored applied index can be below the start of the log: the store may still hold the consumer's last
-        // write in memory after its entries were compacted. Raft then retries later.
+        // The applied index that was just read can be lower than the start of the log. That happens if the entries were
+        // compacted while the application's last write is still buffered in memory. Report the snapshot as unavailable,
+        // so that raft retries later.
         let is_there = (self.base.index..=self.hard_state.commit).contains(&index);
         if index < request_index || index == 0 || !is_there {
             return Err(later);

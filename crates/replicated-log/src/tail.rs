@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// Cache size in encoded bytes: two rounds of maximum size.
+/// Cache size in encoded bytes: enough for two batches of proposals of maximum size.
 const TAIL_BYTES: u64 = 8 << 20;
 
 /// The newest entries of the log, without gaps.

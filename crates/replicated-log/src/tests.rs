@@ -1,4 +1,4 @@
-//! Tests of the log from its consumer's side, with crashes at every possible point.
+//! Tests of the log through the interface that an application uses, with crashes at every possible point.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn open(dir: &Path) -> Store {
     Store::open(dir, &Layout::new("test", 1, FAMILIES.into_iter().chain([MACHINE]))).expect("opens")
 }
 
-/// A consumer that stores each payload and the applied index in one batch, as a master does.
+/// A test state machine that stores each payload and the applied index in one batch, as a master does.
 struct Machine {
     store: Store,
     node: Node,
@@ -211,7 +211,7 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     }
     let status = machine.node.status();
     assert!(status.first_index > 400 && status.last_index == 501, "{status:?}");
-    // Entries that the consumer has not applied are kept.
+    // Entries that the application has not applied are kept.
     let applied = machine.applied;
     (500..600).for_each(|token| machine.propose(token));
     machine.drive();
@@ -282,8 +282,8 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
     let mut seen = std::collections::BTreeSet::new();
     for lost in (0..length).step_by(17) {
         let copy = after_crash(dir.path(), lost);
-        // If the cut removes the store's format marker, the store looks as if its creation was interrupted, and the
-        // node starts with a new log.
+        // If the truncation of the write-ahead log also removes the store's format marker, the store looks as if its
+        // creation was interrupted. The node then starts with a new log.
         let machine = Machine::start(copy.path(), 100);
         machine.node.check_invariants();
         let payloads = machine.payloads();
@@ -594,6 +594,6 @@ fn syncs_only_term_vote_and_entries() {
     machine.compact();
     let after = machine.store.counts();
     assert_eq!(after.synced_writes - before.synced_writes, 1);
-    // Three writes: the entry, the consumer's record and the compaction.
+    // Three writes: the entry, the application's record and the compaction.
     assert_eq!(after.writes - before.writes, 3);
 }

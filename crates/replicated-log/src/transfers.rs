@@ -18,7 +18,8 @@ pub(crate) struct Transfers {
     /// For each recipient, the lowest index that its snapshot covers. The item is removed once the recipient has
     /// acknowledged the entries up to that index.
     awaited: BTreeMap<u64, u64>,
-    /// The number of attempts and the earliest tick for the next attempt, by recipient.
+    /// Retry state by recipient: the number of snapshot transfers attempted, and the earliest tick for the next
+    /// attempt.
     begun: BTreeMap<u64, (u32, u64)>,
     ticks: u64,
     first_wait_ticks: u64,
@@ -84,7 +85,8 @@ impl Transfers {
         }
     }
 
-    /// Forgets transfers to removed nodes and transfers of other terms.
+    /// Forgets the snapshot transfers to nodes that are no longer members. Forgets all transfers if they were started
+    /// in a term other than `term`.
     pub fn retain(&mut self, term: u64, is_member: impl Fn(u64) -> bool) {
         let is_same = self.term == term;
         self.running.retain(|to| is_same && is_member(*to));
@@ -92,7 +94,8 @@ impl Transfers {
         self.begun.retain(|to, _| is_same && is_member(*to));
     }
 
-    /// Returns the lowest index of a pending snapshot. Recipients still need the entries after it.
+    /// Returns the lowest log index of any snapshot that its recipient has not acknowledged yet. The entries after that
+    /// index must not be compacted, because the recipient needs them next.
     pub fn needed(&self) -> Option<u64> {
         self.awaited.values().min().copied()
     }

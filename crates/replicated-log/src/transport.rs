@@ -42,7 +42,8 @@ pub trait StateSink: Send {
     fn finish(self: Box<Self>) -> Result<(), StateError>;
 }
 
-/// The handle through which a transport delivers to a log. Cheap to clone.
+/// The handle through which a transport passes incoming messages, snapshots and connection failures to the local log.
+/// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Inbox {
     pub(crate) queue: Arc<Queue>,
@@ -58,9 +59,10 @@ pub struct Inbox {
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
     /// The store, while the log runs. Released before the event stream ends.
     pub(crate) store: Arc<Mutex<Option<Store>>>,
-    /// Guard of the incoming snapshot. Only one is received at a time, to bound disk usage.
+    /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
+    /// limit disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
-    /// Ids of the processes known to belong to this group, by node id.
+    /// For each node id, the random id (`life`) of the process that last sent this group's id in a handshake.
     pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::about`] of each other node.
     pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
@@ -100,7 +102,8 @@ impl Inbox {
         });
     }
 
-    /// Persists that `node_id` belongs to this group, and remembers its process id `life`.
+    /// Records in the store that node `node_id` is a member of this group. Also remembers, in memory, the random id
+    /// `life` of that node's current process.
     pub(crate) fn meet(&self, node_id: u64, life: &Bytes) {
         let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
         if met.len() < MAX_HEARD || met.contains_key(&node_id) {
@@ -121,7 +124,8 @@ impl Inbox {
         self.store().is_some_and(|store| records::has_met(&store, node_id))
     }
 
-    /// Returns whether this process of `node_id` is known to belong to this group.
+    /// Returns whether the process with the random id `life` has already identified itself as member `node_id` of this
+    /// group.
     pub(crate) fn has_met_in(&self, node_id: u64, life: &Bytes) -> bool {
         let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
         !life.is_empty() && met.get(&node_id) == Some(life)

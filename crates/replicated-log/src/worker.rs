@@ -55,7 +55,7 @@ impl Worker {
             status.leading = None;
         }
         self.inbox.store.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // Release the store before closing the channel, so that the consumer can reopen it after the last event.
+        // Release the store before closing the channel, so that the application can reopen it after the last event.
         let Self { node, dispatcher, .. } = self;
         let events = dispatcher.end();
         drop(node);
@@ -69,8 +69,9 @@ impl Worker {
         }
     }
 
-    /// The main loop. Each round takes the queued inputs, appends them, syncs once and delivers. Inputs that
-    /// arrive during a sync form the next round.
+    /// The main loop of the log's thread. Each iteration (a round) takes the queued inputs, appends the new entries,
+    /// syncs them to disk once, and delivers the committed entries. Inputs that arrive during a sync form the next
+    /// round.
     fn rounds(&mut self) -> Result<(), LogError> {
         self.drive()?;
         if self.node.is_alone() {
@@ -165,7 +166,8 @@ impl Worker {
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.hurry(TURN * self.node.turn(), TURN / 4);
-            // Answer any pre-vote request that was ignored while there was a leader.
+            // Run raft now to send the response to a pre-vote request, if this node had ignored such a request while it
+            // still had a leader.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
@@ -177,8 +179,8 @@ impl Worker {
     }
 
     /// Returns the maximum number of ticks counted per wake-up. If this thread stalls for longer (on the disk, the
-    /// consumer or the whole machine), it cannot process heartbeats either, so the stall must not count as silence of
-    /// the leader.
+    /// application or the whole machine), it cannot process heartbeats either, so the stall must not count as silence
+    /// of the leader.
     fn ticks_at_once(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }
@@ -196,7 +198,8 @@ impl Worker {
         node.drive(&mut |effect| dispatcher.dispatch(effect))
     }
 
-    /// Syncs the last round: in the background if more work is waiting, otherwise on this thread.
+    /// Syncs the newest write of log entries to disk: in the background if more work is waiting, otherwise on this
+    /// thread.
     fn sync(&mut self) -> Result<(), LogError> {
         if !self.node.is_to_be_synced() {
             return Ok(());
@@ -220,7 +223,7 @@ impl Worker {
         self.sync()
     }
 
-    /// Ends a round: sends its events to the consumer and publishes the status.
+    /// Sends the buffered events to the application, and publishes the group id, the status and the leadership.
     fn publish(&mut self) {
         self.dispatcher.flush();
         if let Some(group) = self.node.group() {

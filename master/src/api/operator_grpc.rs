@@ -47,8 +47,8 @@ impl Operator for Api {
 
     type SubscribeStream = futures::stream::Empty<Result<Event, Status>>;
 
-    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method, and
-    /// `Invoke`.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) intercepts `Subscribe` requests
+    /// before they reach this implementation.
     async fn subscribe(
         &self,
         _: Request<SubscribeRequest>,

@@ -18,8 +18,8 @@ use super::scheduler_http::{refuse, unavailable};
 use crate::leader::handle::Handle;
 use crate::view::{Answer, View};
 
-/// Maximum total bytes of outdated state that slow clients may keep in memory while they read their responses. Enough
-/// for a few copies of a large cluster's state.
+/// Maximum total size in bytes of old state snapshots that are kept in memory only because slow clients are still
+/// reading responses built from them. Enough for a few copies of a large cluster's state.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
 /// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
 const PACKERS: usize = 4;

@@ -119,8 +119,9 @@ impl Masters {
     pub(crate) fn said(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
-            // A master of Mezzo's first release sends no record, and the empty bytes decode as an empty record. Keep
-            // the empty record: after a downgrade it must replace the record that the newer release has left.
+            // A master of Mezzo's first release sends no `MasterRecord`, and the empty bytes decode as an empty record.
+            // Keep that empty record. If the master was downgraded to the first release, the empty record must replace
+            // the record that its newer release had put in the registry.
             let said = MasterRecord::decode(&**about).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..said }
         });

@@ -49,7 +49,7 @@ pub(crate) enum JoinError {
 #[derive(Debug, Clone)]
 pub(crate) struct StoredIdentity {
     pub(crate) node_id: u64,
-    /// Empty if the master has not received any state yet.
+    /// The id of the cluster that the master joined. Empty if the master has not received the registry yet.
     pub(crate) cluster_id: String,
 }
 

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_replicated_log::{DropReason, Leadership, Log, MembershipChange, ProposeError, Status};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// First token for these requests. A token identifies a request to the log; appends and reads use lower tokens.
+/// First token for membership and leadership requests. A token is the number by which the replicated log reports the
+/// outcome of a request. Appends and reads use lower tokens, so the two ranges never collide.
 const FIRST: u64 = 1 << 63;
-/// Maximum number of requests whose result is still awaited. Only one request is in progress at a time, so older
-/// requests are obsolete and can be forgotten.
+/// Maximum number of requests that are tracked for a possible rejection by raft. At the limit all of them are
+/// forgotten. That is safe, because only one request is in progress at a time and the earlier requests are obsolete.
 const WAITING_MAX: usize = 64;
 
 /// Sends requests to the raft group. Clones are cheap and share their state.
@@ -27,8 +28,8 @@ struct Shared {
     changed: Notify,
 }
 
-/// Receives the reason if raft rejects the request. If raft does not reject it, the receiver returns an error once the
-/// request is no longer tracked.
+/// A channel that receives the reason if raft rejects a membership or leadership request. Success is not reported: the
+/// channel then just closes when the request is forgotten.
 pub(crate) type Refused = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {
@@ -79,7 +80,8 @@ impl MembershipRequests {
         self.shared.changed.notify_one();
     }
 
-    /// Signals that the actual or the desired membership has changed.
+    /// Wakes the task that waits in [`changed`](Self::changed). Call this when raft's members or the masters in the
+    /// registry have changed.
     pub(crate) fn members_changed(&self) {
         self.shared.changed.notify_one();
     }

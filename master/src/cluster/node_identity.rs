@@ -86,8 +86,9 @@ impl NodeIdentity {
                 return Err(NodeIdentityError::NotNamed { cluster, own: node.address });
             }
         };
-        // A master that joined later may still be started with `--initial-cluster`, so only the listed node ids are
-        // founders. Without the flag, a master founds a cluster only if it has no stored node id.
+        // Decide whether this master is an initial member (a founder) of the cluster. With `--initial-cluster`, it is a
+        // founder only if its node id is among the ids derived from that list, because a master that joined later may
+        // be started with the flag too. Without the flag, it is a founder only if it has no stored node id.
         node.founds = match founders.is_empty() {
             true => stored.is_none(),
             false => founders.iter().any(|(founder, _)| *founder == node.node_id),

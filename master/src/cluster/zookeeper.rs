@@ -58,7 +58,8 @@ impl ZooKeeperRegistration {
         match self {
             Self::Announced(board) if leads => board.lead(),
             Self::Announced(board) => board.follow(),
-            // Nothing to publish: the contender learns of leadership changes from the raft state directly.
+            // With `--election=zookeeper` there is nothing to do here: the `compete` task watches raft's leadership
+            // itself.
             Self::Competing { .. } => {}
         }
     }
@@ -76,7 +77,8 @@ impl ZooKeeperRegistration {
     }
 }
 
-/// Forwards the raft state to the contender, and campaigns when it is this master's turn.
+/// Runs the election of `--election=zookeeper`. Passes raft's leadership changes to `contender`, and starts a raft
+/// election whenever `contender` reports that it is this master's turn.
 async fn compete(
     mut contender: Contender,
     membership: MembershipRequests,

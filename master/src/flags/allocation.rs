@@ -71,7 +71,8 @@ pub struct AllocationFlags {
     pub hold_back: Duration,
 }
 
-/// Alternative minimum sizes of an offer.
+/// The value of `--min-allocatable-resources`: a list of resource amounts. An offer must contain at least one of these
+/// amounts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Alternatives(Vec<Quantities>);
 

@@ -8,16 +8,17 @@ use std::collections::VecDeque;
 use mezzo_types::Position;
 use tokio::sync::oneshot;
 
-/// Maximum number of concurrent confirmation rounds, because the log limits pending reads. Further readers
-/// share the next round.
+/// Maximum number of leadership confirmations (rounds) in progress at once. The limit is needed because the replicated
+/// log limits its pending reads. At the limit, new readers wait and share the next round.
 const ROUNDS_MAX: usize = 1024;
 
-/// Readers that wait for confirmation.
+/// Read requests that wait until the state that they read is committed and a quorum has confirmed that this master
+/// still leads. Readers are confirmed in groups; each group is called a round.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
-    /// Readers that arrived since the last round began.
+    /// Readers for which no leadership confirmation has been requested yet.
     asked: Vec<oneshot::Sender<()>>,
-    /// Rounds in progress, oldest first.
+    /// Groups of readers whose leadership confirmation has been requested, oldest first.
     rounds: VecDeque<Round>,
     next_token: u64,
     promised: Position,
@@ -40,12 +41,14 @@ impl Confirmations {
         self.asked.push(reader);
     }
 
-    /// Records that changes up to `position` are visible but not yet committed.
+    /// Records that the view, which serves reads, now shows the changes up to log position `position`. These changes
+    /// may not be committed yet.
     pub(crate) fn promised(&mut self, position: Position) {
         self.promised = position;
     }
 
-    /// Starts a round for all new readers. Returns the token to send to the quorum.
+    /// Groups all new readers into one leadership confirmation (a round). Returns the token with which to request the
+    /// confirmation from the log, or `None` if there are no new readers or too many rounds in progress.
     pub(crate) fn next_round(&mut self) -> Option<u64> {
         if self.asked.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
@@ -57,7 +60,8 @@ impl Confirmations {
         Some(token)
     }
 
-    /// Records the quorum's confirmation of a round, which also confirms earlier rounds.
+    /// Records that a quorum has confirmed the leadership for the request with `token`. This also confirms all earlier
+    /// requests.
     pub(crate) fn confirmed(&mut self, token: u64) {
         for round in self.rounds.iter_mut().take_while(|round| round.token <= token) {
             round.confirmed = true;

@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Callers without waiting messages are forgotten only when more than this number of callers is tracked.
+/// Number of tracked callers up to which idle callers are kept. Above this number, callers without waiting messages may
+/// be removed, to limit memory.
 const IDLE_MAX: usize = 1024;
 
 /// The waiting messages of all callers.
@@ -21,7 +22,7 @@ pub(crate) struct FairQueue<C, M> {
     /// The virtual time of fair queueing: the processing time used by the caller that was served last. New and idle
     /// callers start from this value, so that they cannot save up credit while they are idle.
     reached: Duration,
-    /// When `callers` grows beyond this size, the callers without waiting messages are removed from it.
+    /// The size of `callers` that triggers the next cleanup, which removes all callers without waiting messages.
     crowded: usize,
 }
 
@@ -129,7 +130,8 @@ mod tests {
         }
         (0..3000).for_each(|number| fair_queue.push("new", number));
         (0..2).for_each(|number| fair_queue.push("greedy", number));
-        // The new caller starts at the virtual time, not at zero, so "greedy" gets a turn after one second.
+        // The caller "new" does not start with zero used time, but with the used time of the caller that was served
+        // last. "greedy" therefore gets its next turn after "new" has used one second.
         assert_eq!(
             take(&mut fair_queue, 1100).iter().filter(|caller| **caller == "greedy").count(),
             1

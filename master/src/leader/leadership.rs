@@ -62,7 +62,8 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    /// Begins the term from the committed state.
+    /// Prepares this master to lead in `term`. Builds the leader loop and the API from `standby`, which holds the
+    /// committed state.
     pub(crate) async fn begin(
         shared: &SharedState,
         replica: Replica,

@@ -103,10 +103,12 @@ impl Entries {
         self.waiting.push_back(Waiting { command, bytes, completes });
     }
 
-    /// Removes the next entry and returns it with the position that it completes and its size.
+    /// Builds the next log entry from the oldest waiting commands. Returns the entry, the position up to which all
+    /// commands are in the log once the entry is appended, and the entry's size.
     ///
-    /// An entry is applied atomically, so it keeps only the last record of each agent. Every change of an
-    /// agent's resources rewrites the whole record, and one call can cause thousands of changes.
+    /// If several commands write the record of the same agent, the entry keeps only the last record. That is safe
+    /// because an entry is applied atomically. It saves space because every change of an agent's resources rewrites the
+    /// whole record, and one call can cause thousands of changes.
     pub(crate) fn next(&mut self) -> Option<(CommandBatch, Position, usize)> {
         let mut bytes = 0;
         let mut completes = None;

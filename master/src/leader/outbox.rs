@@ -12,15 +12,17 @@ use mezzo_types::Position;
 pub(crate) enum Destination {
     Stream(StreamId),
     Link(LinkId),
-    /// A separate queue to an agent, for acknowledgements that wait for their task's removal from the registry.
-    /// Removals are committed after a delay, so in the normal queue these acknowledgements would hold up other
-    /// messages. A later launch cannot overtake them, because it waits for a later log position.
+    /// A second queue to an agent, for acknowledgements of status updates that must wait until their task's removal
+    /// from the registry is committed. The master delays such removals to batch them, so in the normal queue these
+    /// acknowledgements would hold up other messages. A later task launch cannot overtake an acknowledgement, because
+    /// the launch waits for a later log position.
     Removals(LinkId),
     Request(RequestId),
 }
 
 impl Destination {
-    /// Chooses the queue for an agent message that depends on `after`.
+    /// Chooses the queue for a message to an agent. `after` is the log position that must be committed before the
+    /// message is sent.
     pub(crate) fn of(link: LinkId, message: &MasterToAgent, after: Position) -> Destination {
         let acknowledges =
             matches!(message.message, Some(master_to_agent::Message::Acknowledge(_)));

@@ -15,7 +15,8 @@ const SIZE_HOLDS: Duration = Duration::from_secs(60);
 /// Metrics that the leader loop updates.
 #[derive(Debug, Clone)]
 pub(crate) struct Meters {
-    /// Number of notices from the log that the loop has not processed yet.
+    /// Number of notifications from the replicated log (commits and read confirmations) that the leader loop has not
+    /// processed yet.
     pub(crate) dispatches: Gauge,
     /// Number of commands that are not appended to the log yet.
     pub(crate) queued: Gauge,

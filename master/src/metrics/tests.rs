@@ -79,7 +79,8 @@ impl Rig {
         let call = Box::new(call);
         self.input(Input::Subscribe { stream: StreamId(2), call, principal: None });
         while let Some(due) = self.core.poll_timeout() {
-            // The offer is due within milliseconds, so stop at the first timer that is further away.
+            // Run only the timers that are due within 100 ms. The allocation timer, which produces the offer, is among
+            // them.
             if due > self.clock.now().plus(Duration::from_millis(100)) {
                 break;
             }

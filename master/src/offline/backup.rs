@@ -184,7 +184,8 @@ impl Backup {
         let header = reader.header()?;
         let mut records: BTreeMap<&'static str, Records> =
             REGISTRY.into_iter().map(|family| (family, Records::new())).collect();
-        // Use the order in the header, which may differ between releases.
+        // Records refer to their column family by its index in the backup's header. Map these indexes by name, because
+        // the release that wrote the backup may have listed the families in another order.
         let places: Vec<Option<&'static str>> = header
             .families
             .iter()

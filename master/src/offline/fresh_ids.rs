@@ -11,7 +11,8 @@ use mezzo_types::Now;
 /// and because operators have to type these ids.
 const MASTERS_SKIPPED: u64 = 10;
 
-/// Number of ids or terms to skip beyond the highest known number, if the number derived from the clock is not higher.
+/// Minimum distance between a new id or term and the highest known id or term. New numbers normally come from the
+/// clock; this distance applies if the clock gives a lower number.
 const SKIPPED: u64 = 1000;
 
 #[derive(Debug, Clone, Copy)]

@@ -31,7 +31,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
     Ok(report)
 }
 
-/// The recoverable records of a master's store, not written yet.
+/// The result of a repair, in memory only: the records that could be recovered from a master's store.
 pub(crate) struct RepairedStore {
     /// Directory of the store.
     pub(crate) dir: PathBuf,

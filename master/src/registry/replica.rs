@@ -26,7 +26,8 @@ use crate::server::Role;
 
 /// Capacity of the channel of notices to the leader loop.
 const NOTICES: usize = 4096;
-/// Token of the proposal that records the cluster id and the leader's address. The loop's tokens start at 1.
+/// The token that identifies a new leader's first proposal, which records the cluster id and the leader's address. The
+/// leader loop's tokens start at 1, so they do not collide with this token.
 const INTRODUCTION: u64 = 0;
 /// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two seconds.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -34,7 +35,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Notification from the log to the leader loop, delivered in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// This leader's oldest pending entry is committed.
+    /// The oldest uncommitted entry that the leader loop had appended is now committed.
     Committed,
     /// A quorum confirmed the leadership for the read with this token.
     Confirmed { token: u64 },
@@ -92,7 +93,8 @@ pub(crate) struct Replica {
     membership: MembershipRequests,
     /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// True if this master has stopped acting as the leader, although raft still considers it the leader.
+    /// True if this master stepped down because the log dropped one of its entries, although raft still considers it
+    /// the leader. If raft does not report the loss of the leadership in time, following fails with `Stranded`.
     stranded: bool,
 }
 
@@ -112,8 +114,9 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn confirm(&self, token: u64) -> anyhow::Result<bool> {
-        // A sole voter is always the leader. Check the voters, not the peers: a deposed leader also reports no
-        // peers, possibly before the loop learns that it was deposed.
+        // The only voter of a group is always its leader and needs no confirmation. Do not test for an empty
+        // `Status::peers` instead: that list is also empty on a deposed leader, possibly before the leader loop has
+        // learned that it was deposed.
         if self.log.status().voters == [self.node_id] {
             return Ok(false);
         }
@@ -193,8 +196,8 @@ impl Replica {
         &self.store
     }
 
-    /// Applies committed entries to the store and to `standby` until this master is elected. Returns the term.
-    /// `reload` rebuilds the standby after a snapshot has replaced the registry.
+    /// Applies committed entries to the store and to `standby`, the follower's in-memory copy of the state, until this
+    /// master is elected. Returns the term. `reload` rebuilds the standby after a snapshot has replaced the registry.
     pub(crate) async fn follow(
         &mut self,
         standby: &mut Standby,
@@ -203,7 +206,7 @@ impl Replica {
     ) -> Result<u64, ReplicaError> {
         loop {
             self.publish_leader(role);
-            // Receiving an event is cancel-safe.
+            // The timeout cannot lose an event, because `recv` is cancel-safe.
             let event = match self.stranded {
                 false => self.events.recv().await,
                 true => tokio::time::timeout(TRANSFER_TIMEOUT, self.events.recv())
@@ -389,8 +392,8 @@ fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     if counters.cluster_id.is_empty() {
         counters.cluster_id = uuid::Uuid::new_v4().to_string();
     }
-    // Write only the node id and address now. The master's release and registry format are persisted later, once all
-    // masters understand those fields.
+    // Update only the node id and the address in this master's record. Its other fields (the Mezzo release and the
+    // supported registry format) are written later, once all masters understand those fields.
     let own = MasterRecord {
         node_id: node.node_id,
         address: node.address.clone(),

@@ -84,14 +84,14 @@ pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
     work_dir.join("store")
 }
 
-/// The registry's column families. Add a new family at the end of this list; in [`layout`], it must come after all
-/// existing families, including those of the log. Masters may write to the new family once the cluster's format shows
-/// that all masters support it.
+/// The registry's column families. To add a family, append it to this list, and make [`layout`] put it after all
+/// existing families, including the log's families. Masters may write to the new family only after the registry format
+/// has been raised to a version that includes the family.
 pub(crate) const REGISTRY: [&str; 8] =
     [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META];
 
-/// Returns the store's layout. The store is marked with the cluster's format, so that an older master refuses
-/// to open it.
+/// Returns the store's layout: its kind, its newest supported format and its column families. The store records the
+/// registry format in use, so that a master which does not support that format refuses to open the store.
 pub(crate) fn layout() -> Layout {
     layout_up_to(NEWEST_FORMAT)
 }
@@ -105,7 +105,7 @@ fn layout_up_to(format: u32) -> Layout {
 #[derive(Debug, Clone)]
 pub(crate) struct RegistryStore {
     store: Store,
-    /// Highest supported format.
+    /// Highest registry format version that this master supports.
     known: u32,
 }
 
@@ -461,7 +461,8 @@ mod tests {
         assert_eq!(keys.collect::<Vec<_>>(), expected);
     }
 
-    /// The format must be enforced even if the store lacks the mark, as after a snapshot from another master.
+    /// A master must reject a newer registry format even if the store's format marker is still old. That is the case
+    /// after the store has installed a snapshot from another master.
     #[test]
     fn older_master_rejects_newer_format() {
         let dir = tempfile::tempdir().expect("a temporary directory");

@@ -25,7 +25,7 @@ pub(crate) struct Answer {
 }
 
 impl Parts {
-    /// Returns the buffer for small writes.
+    /// Returns the buffer at the end of the response, in which small pieces are collected into one chunk.
     pub(super) fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
     }
@@ -51,7 +51,7 @@ impl Parts {
         Answer { parts: self.parts, bytes: self.bytes }
     }
 
-    // Methods that write protobuf.
+    // The following methods write protobuf.
 
     /// Appends all entries as the repeated field `number`.
     pub(super) fn fields<T: Entry>(&mut self, number: u32, pages: &Pages<T>) {
@@ -73,7 +73,7 @@ impl Parts {
         }
     }
 
-    // Methods that write JSON.
+    // The following methods write JSON.
 
     pub(super) fn literal(&mut self, text: &str) {
         self.tail.extend_from_slice(text.as_bytes());

@@ -153,8 +153,8 @@ fn adjust(sum: &mut Quantities, amounts: &Quantities, direction: Direction) {
     }
 }
 
-/// Converts a value to a quantity. Ranges and sets count their elements (Mesos:
-/// `ResourceQuantities::fromResources`).
+/// Converts a resource's value to a number. For ranges and sets, the number is the count of their elements, as in
+/// `ResourceQuantities::fromResources` of Mesos.
 fn amount(value: &Value) -> Scalar {
     let units = |count: u64| Scalar::from_units(u32::try_from(count).unwrap_or(u32::MAX));
     match value {

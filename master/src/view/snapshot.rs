@@ -32,7 +32,7 @@ pub(crate) struct Snapshot {
     pub(super) weights: Arc<BTreeMap<String, f64>>,
     pub(super) quotas: Arc<BTreeMap<String, QuotaConfig>>,
     pub(super) roles: Roles,
-    /// The restricted caller for which this snapshot was filtered.
+    /// The caller by whose permissions this snapshot was filtered; `None` if the snapshot is unfiltered.
     pub(super) viewer: Option<Viewer>,
     /// Sequence number of the last event that the snapshot includes.
     pub(super) last_event: u64,
@@ -64,7 +64,7 @@ impl Read {
         }
     }
 
-    /// Returns the number and name of the `Response` field that holds this part.
+    /// Returns the number and name of the protobuf field of `Response` that holds the result of this read.
     fn field(self) -> (u32, &'static str) {
         match self {
             Read::State => (9, "get_state"),

@@ -225,7 +225,8 @@ impl State {
     }
 }
 
-/// Changes an agent's [`Load`] (allocations, offers and task counts), whether or not the agent is in the view.
+/// Applies `change` to an agent's [`Load`] (allocations, offers and task counts). If the agent is not in the view, its
+/// load is kept in `unknown_agents`.
 fn with_load(
     agents: &mut Agents,
     index: &HashMap<AgentId, (AgentList, usize)>,

@@ -123,8 +123,9 @@ impl TaskEntry {
         TaskEntry::of(Bytes::from(bytes.into_boxed_slice()))
     }
 
-    /// Returns the byte ranges of the stored statuses that remain when `more` new statuses are added. `next` is the
-    /// state of the first new status, which replaces the last stored status if that has the same state.
+    /// Returns the byte ranges of the task's stored statuses to keep when new statuses are added. `more` is the number
+    /// of new statuses, and `next` is the task state in the first new status. If the last stored status has that same
+    /// state, it is not kept.
     fn kept_statuses(
         &self,
         next: Option<i32>,
@@ -310,7 +311,7 @@ mod tests {
             seen.status_update_state = Some(state as i32);
             seen.status_update_uuid = (at % 2 == 0).then(|| "uuid".into());
             seen.statuses = task(state, at as f64).statuses;
-            // A command task's status has an executor id, although the task has no executor.
+            // The status of a command task names an executor, although the task itself has no executor id.
             seen.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
             let news = TaskDelta {
                 framework: "f".into(),

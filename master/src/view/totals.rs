@@ -29,7 +29,8 @@ pub(crate) struct Totals {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sums {
     pub(super) totals: Totals,
-    /// Reference counts of shared volumes, keyed by their encoding. Each volume's space counts once.
+    /// Number of users of each shared volume, keyed by the volume's protobuf encoding. A volume's disk space counts
+    /// once in the totals, however many users it has.
     used_shared: BTreeMap<Vec<u8>, u32>,
 }
 

@@ -23,7 +23,8 @@ use super::task::TaskEntry;
 pub(super) struct Viewer(Caller);
 
 impl Viewer {
-    /// Returns `None` if the caller may see everything, which is the usual case.
+    /// Returns a filter for the caller's permissions, or `None` if the caller may see everything, which is the usual
+    /// case.
     pub(super) fn of(caller: &Caller) -> Option<Viewer> {
         let views =
             [Action::ViewFrameworks, Action::ViewTasks, Action::ViewExecutors, Action::ViewRoles];
@@ -79,7 +80,8 @@ impl Viewer {
         }))
     }
 
-    /// Filters an agent. `frameworks` has the visible framework ids; without it, the agent lists no frameworks.
+    /// Returns a copy of an agent's entry with only the resources and frameworks that the caller may see. `frameworks`
+    /// holds the ids of the visible frameworks; if it is `None`, the copy lists no frameworks.
     pub(super) fn agent(
         &self,
         entry: &AgentEntry,

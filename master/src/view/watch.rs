@@ -21,14 +21,14 @@ use super::snapshot::{Read, Snapshot};
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Interval at which events are published in batches. The next constant is added once per subscriber, because a batch
-/// costs one write per subscriber, and a thousand writes take almost ten milliseconds.
+/// Base interval at which batches of events are published. Each subscriber adds `BATCH_INTERVAL_PER_LISTENER` to the
+/// interval, because a batch costs one socket write per subscriber, and a thousand writes take almost ten milliseconds.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
 /// Maximum number of events per batch. The task yields between batches.
 const BATCH_EVENTS: usize = 4096;
-/// Maximum number of events in a batch for which each event is sent as its own HTTP chunk. Some clients expect one
-/// record per chunk. Larger batches are joined, because those clients could not keep up with them anyway.
+/// A batch of up to this many events is sent as one HTTP chunk per event, because some clients expect one record per
+/// chunk. The events of a larger batch share a chunk: those clients could not keep up with that many events anyway.
 const SINGLE_EVENTS: usize = 8;
 /// Size of the event buffer for lagging subscribers. All subscribers share it.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
@@ -161,8 +161,8 @@ impl View {
     pub(crate) async fn pass_on(self) {
         let mut sweeps = interval_at(Instant::now() + IDLE, IDLE);
         loop {
-            // Both arms are cancel-safe: `Notify` stores a permit, so no wake-up is lost, and it does no harm if unused
-            // encodings are evicted late.
+            // Both arms are cancel-safe. `Notify` stores a permit, so no wake-up is lost. A delayed `sweeps` tick only
+            // postpones the eviction of unused cached encodings.
             tokio::select! {
                 () = self.hub.noted.notified() => {}
                 _ = sweeps.tick() => {
@@ -200,8 +200,9 @@ impl View {
             self.hub.keep(batch);
             tokio::task::yield_now().await;
         }
-        // Free the buffer if there are no subscribers. The lock prevents a subscription in the meantime, and later
-        // subscribers need only later events.
+        // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps a new subscriber
+        // from registering in the meantime. A subscriber that registers afterwards starts from a snapshot and does not
+        // need these events.
         let listeners = self.hub.listeners();
         if listeners.is_empty() {
             *self.hub.kept() = Kept::default();

@@ -67,8 +67,8 @@ struct Inner {
     /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
     #[cfg(feature = "zookeeper")]
     watched: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
-    /// The result of the last successful SRV lookup. It is used if a lookup fails, because DNS may be down at the same
-    /// time as the leader.
+    /// The result of the last successful DNS SRV lookup. It is the fallback if a later lookup fails, because the DNS
+    /// server may be down at the same time as the leading master.
     #[cfg(feature = "dns")]
     last_srv: Mutex<Vec<Address>>,
 }
@@ -130,8 +130,8 @@ impl Detector {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
                 return self.inner.master_lists(url).await.leader_other_than(known).await;
             }
-            // If the ZooKeeper URL comes from an address file, the watch exists only after the first call of
-            // `candidates`.
+            // An address file may contain a ZooKeeper URL. In that case the ZooKeeper watch exists only after
+            // `candidates` has read the file for the first time.
             let watched = self.inner.watched.lock().await.clone();
             if let Some((_, mut master_lists)) = watched {
                 return master_lists.leader_other_than(known).await;
@@ -153,7 +153,8 @@ impl Detector {
                 continue;
             }
             tokio::time::sleep(SETTLE).await;
-            // Check only whether ZooKeeper names the same leader now; changes during the sleep do not matter.
+            // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout reads the current state
+            // without waiting, so leader changes during the sleep are ignored.
             let still = self.leader_other_than(current);
             if let Ok(now) = tokio::time::timeout(Duration::ZERO, still).await
                 && now == leader
@@ -253,7 +254,8 @@ impl Inner {
 pub struct LeaderSearch {
     detector: Detector,
     search: Search,
-    /// The first candidate of this round.
+    /// The most likely leader when the candidates were last fetched. If ZooKeeper names a different leader, the current
+    /// backoff ends early.
     first: Option<Address>,
     /// The most recently tried candidate.
     current: Option<Address>,
@@ -263,8 +265,9 @@ pub struct LeaderSearch {
 }
 
 impl LeaderSearch {
-    /// Returns the next master to try. Backs off between rounds, unless ZooKeeper names a new leader.
-    /// Cancel-safe: at worst a round starts earlier or later.
+    /// Returns the next master to try. After all candidates were tried, waits for a backoff delay before it starts
+    /// over. The wait ends early if ZooKeeper names a new leader. Cancel-safe: cancelling only changes the length of
+    /// that wait.
     ///
     /// # Errors
     /// The candidates are unknown. Call again to retry with backoff.
@@ -310,9 +313,9 @@ impl LeaderSearch {
         self.search.lost(was_good);
     }
 
-    /// Calls [`Detector::moved`] with the current leader and the last candidate that refused. The caller should
-    /// then close its connection, call [`lost`](Self::lost), and pass the returned leader to
-    /// [`refused`](Self::refused). Cancel-safe.
+    /// Waits until ZooKeeper names a leader other than the master that the client is connected to, and returns the new
+    /// leader. See [`Detector::moved`]. The caller should then close its connection, call [`lost`](Self::lost), and
+    /// pass the returned leader to [`refused`](Self::refused), so that this leader is tried next. Cancel-safe.
     pub async fn moved(&self) -> Address {
         self.detector.moved(self.current.as_ref(), self.doubted.as_ref()).await
     }

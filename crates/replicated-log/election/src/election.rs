@@ -1,9 +1,10 @@
 //! Decides which master campaigns under `--election zookeeper`, without I/O.
 //!
-//! The master with the first znode campaigns, unless it is already the leader. Raft still protects the log: the
-//! quorum rejects a candidate whose log is behind or that would depose a healthy leader. A candidate that is
-//! rejected, or gets no response twice, moves its znode to the end. The order thus rotates until a master with
-//! a complete log is first.
+//! Each master has a znode in ZooKeeper, and the znodes are sorted by sequence number. The master with the first znode
+//! campaigns (starts a raft election), unless it is already the leader. Raft still protects the log: the quorum rejects
+//! a candidate whose log is behind or that would depose a healthy leader. A candidate that is rejected, or gets no
+//! response twice, recreates its znode, which moves the znode to the end of the list. The list thus rotates until a
+//! master with a complete log is first.
 //!
 //! ```text
 //!              first, no leader: at once
@@ -27,19 +28,22 @@ use mezzo_types::Now;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Number of unanswered campaigns after which a master moves its znode to the end of the order. Another master may
-/// still be able to reach a quorum.
+/// Number of unanswered campaigns after which a master lets the next master campaign, because that master may be able
+/// to reach a quorum. To do so, the master moves its znode to the end of the masters' list in ZooKeeper.
 const UNANSWERED_MAX: u32 = 2;
 
-/// Maximum backoff while another master leads, as a multiple of [`ElectionSettings::settle`].
+/// Maximum time that a master waits before it campaigns against a known leader, as a multiple of
+/// [`ElectionSettings::settle`].
 const MAX_GROWTH: u32 = 16;
 
 /// Timeouts of the ZooKeeper-ordered election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ElectionSettings {
-    /// Time after which a campaign counts as unanswered: twice the log's election timeout.
+    /// Time after which a campaign (a request for votes) counts as unanswered. Set it to twice the raft election
+    /// timeout.
     pub campaign: Duration,
-    /// Initial time that the first master in the order waits before it campaigns against a known leader.
+    /// Time that the master with the first znode waits before it campaigns, if raft still reports another master as the
+    /// leader. This is the initial value of an exponential backoff.
     pub settle: Duration,
 }
 
@@ -69,7 +73,7 @@ pub enum RaftView {
 /// An input to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The masters in the order of their znodes, or `None` if that order is unknown.
+    /// The masters, sorted by the sequence numbers of their znodes; `None` if the list is unknown.
     Order(Option<Vec<Candidate>>),
     Raft(RaftView),
 }
@@ -83,13 +87,15 @@ pub(crate) enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// This master has no reason to campaign: its znode is not first, or it is already the leader.
+    /// This master has no reason to campaign: another master's znode has a lower sequence number, or it is already the
+    /// leader.
     Idle,
     /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },
     /// A campaign was requested. `is_under_way` is set once raft has started it.
     Asking { until_mono_ns: u64, is_under_way: bool },
-    /// This node is moving its znode to the end. If the znode is still first at the given time, the node starts over.
+    /// This master is recreating its znode at the end of the masters' list, so that the next master campaigns. If its
+    /// znode is still first at the given time, this master prepares to campaign again.
     Leaving { until_mono_ns: u64 },
 }
 
@@ -98,7 +104,8 @@ enum State {
 pub(crate) struct Election {
     settings: ElectionSettings,
     backoff: Backoff,
-    /// The position of this master's znode and the number of znodes, if the order is known and includes that znode.
+    /// The position of this master's znode in the sorted list of znodes, and the length of that list. `None` if the
+    /// list is unknown or lacks this master's znode.
     place: Option<(usize, usize)>,
     raft: RaftView,
     state: State,

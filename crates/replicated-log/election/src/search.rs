@@ -10,7 +10,8 @@ use std::time::Duration;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Maximum number of redirects (hints) that are followed per round. The limit ends redirect loops.
+/// Maximum number of redirects (hints) that are followed in one pass over the candidate masters. The limit ends
+/// redirect loops.
 const MAX_HINTS: usize = 4;
 
 /// The next action of a search.
@@ -22,19 +23,20 @@ pub enum Next {
     Ask { after: Duration },
 }
 
-/// Tracks the next candidate and the backoff between rounds.
+/// The state of a client's search for the leader: which master to try next, and how long to wait after all masters were
+/// tried. One pass over the candidate masters is called a round.
 #[derive(Debug, Clone)]
 pub struct Search {
     backoff: Backoff,
     /// True if the next round of connection attempts starts without a backoff delay.
     is_urgent: bool,
     hint: Option<Address>,
-    /// Candidates of this round that were not tried yet.
+    /// Masters that were not tried yet in the current pass over the candidates.
     waiting: VecDeque<Address>,
-    /// Candidates already tried in this round, in order.
+    /// Masters that were already tried in the current pass over the candidates, in the order of the attempts.
     tried: Vec<Address>,
     hints_followed: usize,
-    /// The last known leader. After the connection to it is lost, the next round tries this address last.
+    /// The last known leader. After the connection to it is lost, the search tries all other masters first.
     established: Option<Address>,
     lost: Option<Address>,
 }
@@ -72,7 +74,7 @@ impl Search {
         }
     }
 
-    /// Starts a round with `candidates`, the most likely leader first.
+    /// Starts a round: one pass over `candidates`, which must list the most likely leader first.
     ///
     /// After the leader is lost, the order is shuffled to spread clients over the masters. The old leader is
     /// tried last: it may have restarted, or may still lead although ZooKeeper names another master.
@@ -101,8 +103,8 @@ impl Search {
         self.hint = None;
     }
 
-    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_good`), a new
-    /// round starts immediately. Otherwise the master is treated as unresponsive.
+    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_good`), the search
+    /// starts over without a backoff delay. Otherwise the master counts as a candidate that did not respond.
     pub fn lost(&mut self, was_good: bool) {
         let lost = self.established.take();
         if was_good {
@@ -126,7 +128,8 @@ impl Search {
         }
     }
 
-    /// Records that the candidates have changed, and ends the current round.
+    /// Records that the list of candidate masters has changed. The search drops the untried candidates and asks for the
+    /// new list without a backoff delay.
     pub fn news(&mut self) {
         self.waiting.clear();
         self.hint = None;
@@ -156,7 +159,7 @@ mod tests {
         Search::new(PAUSES, [1, 2])
     }
 
-    /// Runs a round. Returns the addresses tried and the delay before the next round.
+    /// Tries every candidate once. Returns the addresses tried and the backoff delay that follows.
     fn round(search: &mut Search) -> (Vec<String>, Duration) {
         let mut tried = Vec::new();
         loop {
@@ -272,7 +275,7 @@ mod tests {
     }
 
     proptest! {
-        /// Checks that every round of the search ends and tries each address at most once.
+        /// Checks that every round (one pass over the candidate masters) ends, and tries each address at most once.
         #[test]
         fn every_round_ends_and_tries_each_address_once(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);

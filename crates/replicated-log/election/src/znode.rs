@@ -33,12 +33,12 @@ pub(crate) struct Node {
 /// The desired state of this master's znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum DesiredState {
-    /// The znode does not exist.
+    /// This master should have no znode, so that it is not announced.
     #[default]
     Away,
-    /// The znode exists, at any position.
+    /// This master should have a znode, at any position in the list of masters.
     Listed,
-    /// The znode is first.
+    /// This master's znode should have the lowest sequence number, which marks the master as the leader.
     First,
 }
 
@@ -59,9 +59,12 @@ const DISPUTE: Duration = Duration::from_secs(1);
 /// The state that a master keeps between two steps of maintaining its znode.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Announcement {
-    /// True while this master's znode has to move to the end of the order.
+    /// True while this master still has to delete and recreate its znode after a failed campaign. The new znode gets
+    /// the highest sequence number, so another master becomes first in the list and campaigns.
     steps_back: bool,
-    /// End of the [`DISPUTE`] wait, during which this leader leaves other masters' znodes alone.
+    /// Monotonic time until which this leader deletes no znodes of other masters. It is set to [`DISPUTE`] from now
+    /// when a rival leader has deleted this master's znode, so that the two do not delete each other's znodes in a
+    /// loop.
     quiet_until_mono_ns: u64,
     /// True if this leader's znode was first when it was last seen. If the znode then disappears, a rival leader has
     /// deleted it.
@@ -69,7 +72,7 @@ pub(crate) struct Announcement {
 }
 
 impl Announcement {
-    /// Requests that our znode move to the end.
+    /// Requests that this master's znode is deleted and recreated, which moves it to the end of the list of masters.
     pub fn step_back(&mut self) {
         self.steps_back = true;
     }
@@ -80,13 +83,14 @@ impl Announcement {
         self.was_first = false;
     }
 
-    /// Records a new session. Our znode expired with the old session, so its absence does not indicate a rival
-    /// leader.
+    /// Records that a new ZooKeeper session has begun. This master's znode expired with the old session, so a missing
+    /// znode does not mean that a rival leader has deleted it.
     pub fn begin_session(&mut self) {
         self.was_first = false;
     }
 
-    /// Returns the next step towards the desired state. `nodes` must be sorted.
+    /// Returns the next action that brings this master's znode closer to the `desired` state. `nodes` are the znodes of
+    /// all masters, sorted by sequence number.
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
         let ours = |node: &&Node| node.owner == Owner::Us;
         let place = nodes.iter().position(|node| node.owner == Owner::Us);
@@ -264,7 +268,8 @@ mod tests {
     }
 
     proptest! {
-        /// Steps in any order converge to a stable list with the leader first, followed by all other masters.
+        /// However the masters' actions interleave, the list of znodes becomes stable: the leader's znode is first, and
+        /// every other master has a znode after it.
         #[test]
         fn the_leader_ends_up_first(
             acts in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),

@@ -95,8 +95,9 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     if !hello.group.is_empty() {
         inbox.meet(from, &hello.life);
     } else if inbox.has_met(from) && !inbox.has_met_in(from, &hello.life) {
-        // A member that sends no group id has lost its log. The condition above exempts a process that has sent the
-        // group id before: its streams can be reordered, so this hello may be from before it learned the id.
+        // A known member that sends no group id has lost its log. The exception is a process that has already sent the
+        // group id on another stream. Messages on different streams can be reordered, so that process may have sent
+        // this `Hello` before it learned the id.
         return Err(format!(
             "node {from} was a member of this group but has lost its log and its record of votes; \
              let the node join again with an empty directory and a new id"
@@ -156,8 +157,8 @@ mod tests {
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
         assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different lists"));
-        // Once both nodes have the same group id, the founders' hashes may differ, for example after an address
-        // change.
+        // Once both nodes have the same group id, the hashes of their initial member lists are no longer compared. The
+        // hashes may differ, for example after an address change.
         assert_eq!(refusal(&hello(&[7; 16], &[1; 32]), Some(7), Some(2)), "");
     }
 }

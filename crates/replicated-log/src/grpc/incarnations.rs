@@ -24,7 +24,8 @@ pub(super) struct Incarnations {
 
 #[derive(Debug)]
 struct Speaker {
-    /// The id of the accepted process. Each of its streams holds a receiver.
+    /// The random id of the process that is currently accepted as this node. Each stream from that process holds a
+    /// receiver, through which the stream learns that another process has replaced its process.
     life: watch::Sender<Bytes>,
     before: Bytes,
     /// The id of another process that was connected under the same node id at the same time as the accepted process.
@@ -42,7 +43,7 @@ impl StreamPermit {
     /// Waits until another process replaces this process.
     pub async fn replaced(&mut self) {
         let is_replaced = match &mut self.current {
-            // An error means that the node is no longer tracked.
+            // `wait_for` fails if the node id was removed from the table of tracked nodes. That is not a replacement.
             Some(current) => current.wait_for(|life| *life != self.own).await.is_ok(),
             None => false,
         };
@@ -53,7 +54,8 @@ impl StreamPermit {
 }
 
 impl Incarnations {
-    /// Admits the process that sent `hello`, unless it is a duplicate. The error gives the reason and the remedy.
+    /// Accepts a stream from the process that sent `hello`, unless that process is a duplicate of another live process
+    /// with the same node id. The error message gives the reason and the remedy.
     pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, String> {
         let Hello { from, life, .. } = hello;
         let own = life.clone();
@@ -127,7 +129,7 @@ mod tests {
         let incarnations = Incarnations::default();
         let mut open = Vec::new();
         for life in 1..9 {
-            // The streams of earlier processes may still be open.
+            // Keep each permit: when a node restarts, the streams of its earlier processes may still be open.
             open.push(incarnations.admit(&hello(2, life)).expect("the newest"));
         }
     }

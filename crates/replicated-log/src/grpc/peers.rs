@@ -163,7 +163,8 @@ impl Transport for Peers {
             // Ignore the error: the sink that waits for the outcome may have been dropped.
             let _ = told.send(send_state(connecting, &inbox, to, receiver).await);
         });
-        // Raft requests one transfer at a time, so an older transfer belongs to an earlier term.
+        // Abort the previous snapshot transfer to this peer. Within a term raft requests one transfer at a time, so a
+        // transfer that still runs belongs to an earlier term.
         if let Some(older) = peer.sending.replace(sending) {
             older.abort();
         }

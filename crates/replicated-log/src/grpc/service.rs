@@ -38,7 +38,8 @@ struct Service {
 }
 
 impl Service {
-    /// Performs the handshake. Returns the caller's hello and this node's hello.
+    /// Performs the handshake on an incoming stream. Returns the `Hello` message that the calling node sent, and the
+    /// `Hello` with which this node replies.
     async fn greet<M>(
         &self,
         incoming: &mut Streaming<M>,
@@ -289,14 +290,16 @@ mod tests {
         let refused = to_other.message().await.expect_err("refused");
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert!(refused.message().contains("another cluster's data"), "{refused}");
-        // The caller learns its group id later.
+        // The calling node learns its group id only after the handshake. The id differs from this node's id, so the
+        // stream is rejected then.
         let learnt = Message { part: Some(message::Part::Hello(said(&[9; 16]))) };
         same.send(learnt).await.expect("open");
         let refused = to_same.message().await.expect_err("refused");
         assert!(refused.message().contains("another cluster's data"), "{refused}");
     }
 
-    /// Known members are persisted, so this also holds after a restart.
+    /// A node stores the ids of the members that it has seen, so it rejects a member without a log even after a
+    /// restart.
     #[tokio::test]
     async fn a_node_that_has_lost_its_log_is_refused() {
         let mut stage = Stage::new().await;
@@ -310,8 +313,8 @@ mod tests {
         }
         let refused = stage.greet(said(&[])).await.expect_err("refused");
         assert!(refused.message().contains("has lost its log"), "{refused}");
-        // A process that is known to be a member may have sent a hello before it learned its group id. That hello can
-        // arrive late and must be accepted.
+        // A member's process may send one `Hello` before it learns its group id and another `Hello` afterwards. The
+        // first message can arrive last, and must still be accepted.
         let life = Bytes::from_static(&[1; 16]);
         let living = |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..said(group) };
         stage.greet(living(&[7; 16], &life)).await.expect("a member");

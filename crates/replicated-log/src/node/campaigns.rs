@@ -6,8 +6,8 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// If another node has already asked for this node's vote, this node delays its own campaign by the election
-/// timeout divided by this number.
+/// Divisor of the election timeout. If the leader is lost and another node has already asked for this node's vote, this
+/// node delays its own campaign by `election timeout / PATIENCE`, so that the other node can win first.
 const PATIENCE: usize = 50;
 
 impl Node {
@@ -103,7 +103,7 @@ impl Node {
             self.election.draw();
             match self.config.campaigns {
                 Campaigns::OnItsOwn => self.campaign()?,
-                // Forget the leader, so that the consumer is notified and this node can vote for another candidate.
+                // Forget the leader, so that the application is notified and this node can vote for another candidate.
                 Campaigns::WhenAsked => self.raw.raft.leader_id = raft::INVALID_ID,
             }
         }
@@ -122,8 +122,9 @@ impl Node {
         if raft.promotable() {
             return Some(self.election.due_ticks(raft.election_elapsed));
         }
-        // A learner never campaigns, but may have been promoted to a voter without knowing it. It therefore needs
-        // ticks until its lease on a silent leader expires; until then it would ignore vote requests.
+        // A learner never campaigns, but it may have been promoted to a voter without knowing it, and then its vote is
+        // needed. Raft ignores vote requests for one election timeout after the leader's last message (the lease). A
+        // learner therefore needs ticks until that time has passed.
         let lease = raft.election_timeout().saturating_sub(raft.election_elapsed);
         (self.leader().is_some() && lease > 0).then_some(lease)
     }

@@ -1,4 +1,4 @@
-//! Delivers events to the consumer.
+//! Delivers events to the application.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType};
@@ -32,7 +32,7 @@ impl Node {
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
             });
             // Once a leader has committed an entry of its own term, all earlier entries are committed too, so the
-            // consumer can be told that this node leads.
+            // application can be told that this node leads.
             if self.is_leader() && entry.term == self.raw.raft.term && self.leading.is_none() {
                 self.leading = Some(entry.term);
                 self.told_leader = None;
@@ -53,8 +53,8 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // If the entry's token is still unused here, the entry was a membership change. Raft replaced that change
-            // with an empty entry, because another change was pending.
+            // If the proposal's token was not consumed above, this node had proposed the entry as a membership change.
+            // Raft replaced that change with an empty entry, because another change was pending.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
@@ -69,7 +69,7 @@ impl Node {
             return;
         }
         let group = self.config.group_if_founded;
-        // The proposal fails during a leadership transfer, and is then retried later.
+        // Proposing fails during a leadership transfer. `founding` then stays unchanged, so a later call tries again.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

@@ -1,7 +1,7 @@
 //! Membership changes, made one at a time.
 //!
-//! A change is a log entry that takes effect on each node when that node delivers it. The node syncs the new
-//! membership and the commit index before it sends any message under that membership.
+//! A change is a log entry that takes effect on each node when that node processes it as committed. The node syncs the
+//! new membership and the commit index before it sends any message under that membership.
 
 use prost_raft::Message as _;
 use raft::ProgressState;
@@ -79,14 +79,15 @@ impl Node {
         }
     }
 
-    /// Applies a committed membership change. Called between rounds.
+    /// Applies a committed membership change. Must not be called in the middle of processing a raft `Ready`.
     pub(super) fn change_members(
         &mut self,
         entry: &Entry,
         token: Option<u64>,
         emit: Emit<'_>,
     ) -> Result<(), LogError> {
-        // The change is already applied: this is a replay, or a snapshot's membership was newer than its index.
+        // Skip a change that is already part of the stored membership. This happens when the log is replayed after a
+        // restart, or after a snapshot whose member list was newer than its last entry.
         if entry.index <= self.raw.store().conf_index() {
             return Ok(());
         }
@@ -104,7 +105,8 @@ impl Node {
         step("members.changing");
         self.raw.mut_store().set_members(members, entry.index).map_err(LogError::Write)?;
         step("members.changed");
-        // A leader can commit its own removal if a previous leader proposed it.
+        // Step down if this change has removed the leader itself. A leader never proposes its own removal, but it can
+        // commit a removal that a previous leader proposed.
         let is_out = !is_member(self.raw.store().members(), self.config().node_id);
         if is_out && self.is_leader() {
             let term = self.raw.raft.term;

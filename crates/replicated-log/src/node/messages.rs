@@ -32,14 +32,14 @@ impl Node {
             return Err(MessageError::Misattributed { from, sender });
         }
         let unexpected = MessageError::Unexpected { kind: message.msg_type, from };
-        // Raft treats messages without a term as local. Proposals, reads and leadership transfers come only
-        // from the local consumer, and snapshots only through `restore`.
+        // Reject a message that has no term or no valid sender. Raft would treat a message without a term as a local
+        // request, such as a proposal or a read, and only the application on this node may make those requests.
         if message.term == 0 || from == raft::INVALID_ID || from == node_id {
             return Err(unexpected);
         }
         match MessageType::from_i32(message.msg_type) {
-            // A node that knows no members needs a snapshot before it can accept entries. Appends from an earlier
-            // term skip this arm and go to raft, which replies with the current term.
+            // A joining node does not know the group's members yet, and needs a snapshot before it can accept entries.
+            // An append from an earlier term does not match here: it goes to raft, which replies with the current term.
             Some(MessageType::MsgAppend)
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
@@ -87,8 +87,8 @@ impl Node {
         }
     }
 
-    /// Requests a snapshot. A joining node cannot start from entries, because only a snapshot lists the
-    /// founding members.
+    /// Rejects the leader's `append` and asks for a snapshot instead. A joining node cannot start from log entries
+    /// alone, because the group's initial members are recorded only in a snapshot.
     fn ask_for_state(&mut self, append: &Message, emit: Emit<'_>) {
         let mut answer = Message {
             to: append.from,

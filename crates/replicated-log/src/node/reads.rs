@@ -12,11 +12,13 @@ pub(crate) const MAX_READS: usize = 65_536;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Tokens of reads that will share the next read index request.
+    /// Reads that were not passed to raft yet, each identified by its caller's token. They will share the next read
+    /// index request.
     waiting: Vec<u64>,
     /// Unconfirmed read index requests: request number and tokens.
     asked: VecDeque<(u64, Vec<u64>)>,
-    /// Confirmed reads that wait for delivery: read index and tokens.
+    /// Reads for which a majority has confirmed the leadership: the read index and the callers' tokens. The reads wait
+    /// until the entries up to that index have been delivered to the application.
     confirmed: VecDeque<(u64, Vec<u64>)>,
     /// Sequence number of the last read index request. The number only has to be unique within a term, because a node
     /// never leads twice in one term.
@@ -46,7 +48,8 @@ impl Reads {
         Some(self.questions.to_be_bytes().to_vec())
     }
 
-    /// Records that a majority has confirmed the request with this context.
+    /// Records that a majority has confirmed a read index request. `context` is the request's sequence number, which
+    /// raft passes back, and `index` is the resulting read index.
     pub fn confirm(&mut self, context: &[u8], index: u64) {
         let asked = |question: &u64| context == question.to_be_bytes();
         let found = self.asked.iter().position(|(question, _)| asked(question));

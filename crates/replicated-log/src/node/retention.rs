@@ -4,7 +4,8 @@ use mezzo_store::WriteError;
 
 use super::Node;
 
-/// Multiple of [`Config::retain_bytes`] up to which entries are kept for a follower that is receiving a snapshot.
+/// While a follower receives a snapshot, the leader keeps the entries that follow the snapshot. The log may then grow
+/// to this multiple of [`Config::retain_bytes`].
 const RETAIN_FOR_TRANSFERS: u64 = 4;
 
 /// Maximum log size in bytes of a single-node group. The limit is small because no follower needs old entries, and
@@ -12,7 +13,7 @@ const RETAIN_FOR_TRANSFERS: u64 = 4;
 const RETAIN_ALONE: u64 = 256 << 10;
 
 impl Node {
-    /// Records the consumer's stored applied index, and compacts the log if it exceeds the configured size. A
+    /// Records the application's stored applied index, and compacts the log if it exceeds the configured size. A
     /// single-node group drops all applied entries; a larger group keeps the newer half for lagging followers.
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));

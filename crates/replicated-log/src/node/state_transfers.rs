@@ -15,7 +15,7 @@ use crate::spool::Spool;
 impl Node {
     /// Installs a fully received snapshot, if raft still needs it.
     pub fn restore(&mut self, state: Spool, emit: Emit<'_>) -> Result<(), LogError> {
-        // Finish earlier work first, because raft must process the snapshot in a round without entries.
+        // Process all pending work first, because the raft `Ready` that carries the snapshot must not contain entries.
         self.drive(emit)?;
         let header = state.header().clone();
         let Recipient { to, from, term } = header.recipient;
@@ -71,7 +71,8 @@ impl Node {
         emit(Effect::Tell(LogEvent::Restoring { hold }));
         wait().map_err(|()| LogError::StateHeld)?;
         let store = self.raw.store().store().clone();
-        // Flush the consumer's buffered writes, so that the range deletions cover them.
+        // Flush the writes that the application has left in the store's buffer. Installing the snapshot deletes the old
+        // state by key range, and that deletion must include these writes.
         store.write_and_sync(mezzo_store::Batch::new()).map_err(LogError::Write)?;
         step("state.released");
         step("state.synced");

@@ -6,14 +6,13 @@ use super::Node;
 use crate::effect::Emit;
 use crate::error::LogError;
 
-/// Maximum number of rounds whose writes are not synced yet: one round that is being synced, and one that waits for its
-/// sync.
+/// Maximum number of unsynced writes of log entries: one write that is being synced, and one that waits for its sync.
 const AHEAD: usize = 2;
 
-/// The unsynced write of one round's entries.
+/// The write of the entries of one raft `Ready`, not synced to disk yet.
 #[derive(Debug)]
 pub(super) struct Write {
-    /// The number of the round's raft `Ready`.
+    /// The sequence number of the raft `Ready` that this write belongs to.
     pub number: u64,
     pub unsynced: Unsynced,
     /// True if the store's sync thread is syncing this write.
@@ -21,7 +20,7 @@ pub(super) struct Write {
 }
 
 impl Node {
-    /// Returns whether [`Node::drive_ahead`] has left unsynced rounds.
+    /// Returns whether [`Node::drive_ahead`] has left writes that are not synced to disk yet.
     pub fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
@@ -31,14 +30,15 @@ impl Node {
         self.writes.len() >= AHEAD
     }
 
-    /// Returns whether the newest round still needs [`Node::begin_write`] or [`Node::finish_write`] to sync it.
+    /// Returns whether the sync of the newest pending write has yet to be started, with [`Node::begin_write`] or
+    /// [`Node::finish_write`].
     pub fn is_to_be_synced(&self) -> bool {
         self.writes.back().is_some_and(|write| !write.is_begun)
     }
 
-    /// Starts syncing the newest round in the background, and calls `then` with the round's number when the sync is
-    /// done. Returns `false` without starting a sync if the store still holds the write in memory because the disk is
-    /// full or slow.
+    /// Starts syncing the newest pending write in the background, and calls `then` with the number of its raft `Ready`
+    /// when the sync is done. Returns `false` without starting a sync if the store still holds the write in memory
+    /// because the disk is full or slow.
     pub fn begin_write(&mut self, then: impl FnOnce(u64) + Send + 'static) -> bool {
         let Some(write) = self.writes.back_mut() else { return false };
         let number = write.number;
@@ -46,8 +46,8 @@ impl Node {
         write.is_begun
     }
 
-    /// Waits until the oldest pending round is durable, and delivers the newly committed entries. Syncs on this
-    /// thread if no background sync was started.
+    /// Waits until the oldest pending write is durable, and delivers the newly committed entries. Syncs on this thread
+    /// if no background sync was started.
     pub fn finish_write(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         if let Some(Write { number, unsynced, .. }) = self.writes.pop_front() {
             unsynced.wait().map_err(LogError::Write)?;
@@ -57,12 +57,14 @@ impl Node {
         self.drive_ahead(emit)
     }
 
-    /// Returns whether the oldest pending round is round `number` or earlier.
+    /// Returns whether the oldest pending write is durable, given that all writes up to the raft `Ready` with this
+    /// `number` are synced.
     pub fn is_written(&self, number: u64) -> bool {
         self.writes.front().is_some_and(|write| write.number <= number)
     }
 
-    /// Waits for all pending rounds and returns the last round's number. The caller must notify raft.
+    /// Waits until all pending writes are synced, and returns the raft `Ready` number of the last write. The caller
+    /// must tell raft that these writes are durable.
     pub(super) fn await_writes(&mut self) -> Result<Option<u64>, LogError> {
         let mut last = None;
         for Write { number, unsynced, .. } in self.writes.drain(..) {

@@ -29,7 +29,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
     let first_here = start(1, &dirs[0], &mixed, "here", listener(true, 1));
     let second_there = start(2, &dirs[1], &mixed, "there", listener(false, 2));
-    // Their real partners start with the correct addresses.
+    // The other node of each group starts with the correct addresses of its own group.
     let second_here = start(2, &dirs[2], &addresses_here, "here", listener(true, 2));
     let first_there = start(1, &dirs[3], &addresses_there, "there", listener(false, 1));
     // So far no two nodes can reach each other in both directions, so there is no leader. Correcting the addresses lets

@@ -1,4 +1,4 @@
-//! A node over loopback, with a consumer that keeps each payload as a key.
+//! A test node that communicates over loopback. It applies each committed payload by storing the payload as a key.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -16,11 +16,11 @@ use tonic::transport::{Endpoint, Server};
 const STATE: &str = "state";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node with a consumer that keeps each payload as a key.
+/// A test node. It applies each committed payload by storing the payload as a key.
 pub struct Node {
     runtime: Option<Runtime>,
     peers: Peers,
-    /// The log handle, shared with the consumer. Removing it stops the log.
+    /// The log handle, shared with the thread that applies the log's events. Removing the handle stops the log.
     log: Arc<Mutex<Option<Log>>>,
     store: Store,
     consumer: Option<std::thread::JoinHandle<()>>,

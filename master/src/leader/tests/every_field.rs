@@ -307,9 +307,9 @@ impl Schema {
         Schema(all)
     }
 
-    /// Calls `visit` for each string or bytes field reachable from the templates, with its name and a message
-    /// in which it is huge. Visits each field once, adding a submessage only if no template has it. Returns the
-    /// number of fields.
+    /// Calls `visit` once for each string or bytes field that the messages in `templates` can contain. `visit` gets the
+    /// field's name and a copy of a template in which that field is oversized. A submessage is added to a template only
+    /// if no template contains it already. Returns the number of fields visited.
     fn enlarge(
         &self,
         name: &str,
@@ -407,7 +407,8 @@ fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
     None
 }
 
-/// Returns the message with one field replaced or appended.
+/// Returns a copy of the encoded `message` in which `field` has the value `content`. The field replaces the bytes at
+/// `instead`, or is appended if `instead` is `None`.
 fn with_part(
     message: &[u8],
     field: &FieldDescriptorProto,
@@ -519,8 +520,8 @@ fn leader_survives_oversized_agent_registrations() {
         task_info: task.encode_to_vec().into(),
         ..AgentTask::default()
     };
-    // Sends the message on a new link. Returns whether a command was too large for the log, and whether the link is
-    // still open.
+    // Sends an agent's message over a new agent connection. Returns whether the message caused a command that was too
+    // large for the log, and whether the connection is still open.
     let bring = |message: AgentToMaster, path: &str| {
         let mut world = World::new();
         let link = LinkId(5);

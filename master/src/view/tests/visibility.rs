@@ -43,7 +43,7 @@ fn fill(view: &View) {
             TaskState::TaskRunning,
         )));
     }
-    // A task of ann's framework that runs as another user.
+    // This task belongs to ann's framework but runs as root, so ann may not see it.
     let other = v1::Task {
         user: Some("root".to_owned()),
         ..task("ann", "task-root", "a", TaskState::TaskRunning)

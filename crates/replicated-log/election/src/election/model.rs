@@ -1,9 +1,9 @@
 //! Seeded simulation of contenders under faults, in virtual time. Checks that a stable leader emerges once a
 //! majority of the nodes can reach each other and ZooKeeper.
 //!
-//! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and
-//! the leader's lease (check-quorum and pre-vote). Nodes see ZooKeeper's order with a delay, and run the real
-//! [`Election`] and [`Announcement`].
+//! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and the
+//! leader's lease (check-quorum and pre-vote). Nodes see the list of znodes with a delay, and run the real [`Election`]
+//! and [`Announcement`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,8 +20,8 @@ const SETTINGS: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
 const CHAOS_STEPS: u64 = 1200;
-/// Number of steps after the faults end. Enough for every node to have been first in the order at maximum backoff,
-/// even if all nodes still believe in a dead leader.
+/// Number of simulation steps that run after the faults end. The number is large enough for every node to get a turn to
+/// campaign, even at maximum backoff and even if no node has noticed that the leader is dead.
 const HEALED_STEPS: u64 = 6000;
 /// Number of steps for which the final leader must have been stable.
 const STABLE_STEPS: u64 = 600;
@@ -37,14 +37,14 @@ struct Node {
     term: u64,
     voted_in: u64,
     is_leading: bool,
-    /// The step at which this node last heard from a leader, and that leader.
+    /// The simulation step at which this node last heard from a leader, and the index of that leader.
     heard: Option<(u64, usize)>,
-    /// The step at which an unanswered campaign ends.
+    /// The simulation step at which this node's campaign times out if it gets no response.
     asks_until: u64,
-    /// The last step at which this node, as leader, reached a majority.
+    /// The last simulation step at which this node was the leader and could reach a majority of the nodes.
     reached_majority: u64,
     has_session: bool,
-    /// The step at which this node next reads the order, and the order that it saw last.
+    /// The simulation step at which this node next reads the list of znodes. `seen` is the list that it read last.
     looks_at: u64,
     seen: Option<Vec<u32>>,
 }
@@ -56,12 +56,13 @@ struct World {
     /// Pairs of nodes that cannot reach each other.
     cut: BTreeSet<(usize, usize)>,
     zookeeper_is_up: bool,
-    /// Sequence numbers and owners of the znodes.
+    /// The simulated list of znodes: the sequence number of each znode, and the index of the node that owns it.
     order: Vec<(u32, usize)>,
     next_number: u32,
     /// If true, a follower never notices that its leader is gone.
     believes_for_ever: bool,
-    /// A deliberate bug that the test must find: contenders never give up their position.
+    /// If true, a node that loses its campaign keeps its znode first in the list, so that no other node gets to
+    /// campaign. This is a deliberate bug that the test must find.
     keeps_places: bool,
     leaders: Vec<(u64, usize)>,
 }
@@ -134,7 +135,7 @@ impl World {
             self.nodes[who].heard = None;
             return;
         }
-        // Some rounds commit an entry; unreachable nodes fall behind.
+        // In one of four steps, a leader with a majority commits an entry. Nodes that it cannot reach fall behind.
         if reached.len() >= self.majority() && self.below(4) == 0 {
             self.nodes[who].log = (term, self.nodes[who].log.1 + 1);
         }
@@ -217,7 +218,7 @@ impl World {
         self.nodes[who].election.handle(now, Input::Raft(view));
     }
 
-    /// Reads the order and performs one step on the node's znode.
+    /// Lets node `who` read the list of znodes, and then create or delete a znode if it needs to.
     fn look(&mut self, who: usize) {
         let now = self.now();
         self.nodes[who].looks_at = self.step + 1 + self.below(6);

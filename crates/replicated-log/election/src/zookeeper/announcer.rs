@@ -20,8 +20,8 @@ use crate::zookeeper_url::ZooKeeperUrl;
 /// Maximum number of znodes read. More znodes mean that another application uses the path.
 const MAX_NODES: usize = 64;
 
-/// Maximum number of consecutive steps before backing off. A leader needs one step per znode ahead of its own;
-/// more steps indicate a conflict between masters.
+/// Maximum number of consecutive znode creations and deletions before this master backs off. A leader needs one
+/// deletion for each znode ahead of its own. More changes than that indicate a conflict between masters.
 const MAX_STEPS: u32 = 2 * MAX_NODES as u32;
 
 /// Timeout for deleting the znode on shutdown. If the deletion times out, the znode expires with the session.
@@ -40,7 +40,8 @@ pub struct AnnouncerSettings {
 /// This master's view of the masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AnnouncerStatus {
-    /// The znodes in order, leader first; `None` while ZooKeeper is unreachable.
+    /// The masters, sorted by the sequence numbers of their znodes, so that the leader is first. `None` while ZooKeeper
+    /// is unreachable.
     pub order: Option<Vec<Candidate>>,
     /// The error that keeps this master's znode from its desired state.
     pub problem: Option<String>,
@@ -51,7 +52,8 @@ struct Requests {
     desired: DesiredState,
     /// Number of times that this master became leader.
     leads: u64,
-    /// Number of requests to move the znode to the end of the order.
+    /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to the end of the list
+    /// of masters.
     steps_back: u64,
 }
 
@@ -88,7 +90,8 @@ impl Announcer {
         Announcer { requests, status, task }
     }
 
-    /// Announces this master as the leader by deleting the znodes ahead of its own.
+    /// Announces this master as the leader. Clients take the znode with the lowest sequence number for the leader, so
+    /// this deletes all znodes with a lower number than this master's znode.
     pub fn lead(&self) {
         self.requests.send_modify(|requests| {
             requests.desired = DesiredState::First;
@@ -96,7 +99,7 @@ impl Announcer {
         });
     }
 
-    /// Announces this master as a follower, at any position.
+    /// Announces this master as a follower: it keeps a znode, at any position in the list of masters.
     pub fn follow(&self) {
         self.requests.send_if_modified(|requests| {
             std::mem::replace(&mut requests.desired, DesiredState::Listed) != DesiredState::Listed
@@ -110,17 +113,17 @@ impl Announcer {
         });
     }
 
-    /// Moves this follower's znode to the end.
+    /// Deletes and recreates this follower's znode, which moves the znode to the end of the list of masters.
     pub fn step_back(&self) {
         self.requests.send_modify(|requests| requests.steps_back += 1);
     }
 
-    /// Returns a watch on the order of the znodes.
+    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if any.
     pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
 
-    /// Deletes the znode and stops. Takes at most a second.
+    /// Deletes this master's znode and stops the background task. Takes at most a second.
     pub async fn close(self) {
         let Announcer { requests, task, .. } = self;
         drop(requests);
@@ -137,7 +140,8 @@ struct Keeper {
     requests: watch::Receiver<Requests>,
     status: watch::Sender<AnnouncerStatus>,
     board: Announcement,
-    /// The latest requests from the [`Announcer`] that have already been passed to `board`, the znode's state machine.
+    /// The value of `requests` that was last passed to `board`, the znode's state machine. A difference between the two
+    /// values shows that the [`Announcer`] has made a new request.
     noted: Requests,
     zero: Instant,
     backoff: Backoff,
@@ -340,7 +344,7 @@ impl Keeper {
     }
 
     fn report_error(&self, trouble: SessionError) {
-        // If ZooKeeper only rejected a request, it is still reachable, so the known order of the znodes stays valid.
+        // If ZooKeeper only rejected a request, it is still reachable, so the last known list of masters stays valid.
         let order = match &trouble {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
             SessionError::Over(_) | SessionError::Cut(_) => None,

@@ -12,8 +12,9 @@ use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
 use crate::election::{Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Tells the master when to campaign under `--election zookeeper`. If the master cannot win, its znode moves to the end
-/// of the order. In this mode a leader deletes no other znodes, because its znode was already first.
+/// Tells the master when to campaign under `--election zookeeper`: when its znode has the lowest sequence number. If
+/// the master cannot win, it recreates its znode with a higher number, so that the next master campaigns. In this mode
+/// a leader deletes no other znodes, because its znode was already first.
 ///
 /// Dropping the contender ends the ZooKeeper session, which deletes the znode.
 #[derive(Debug)]
@@ -24,8 +25,8 @@ pub struct Contender {
     task: JoinHandle<()>,
 }
 
-/// The latest raft view and the number of lost campaigns. The count is needed because a campaign can start and end
-/// between two reads of the view.
+/// The latest leadership state that raft has reported, and the number of campaigns that this master has lost. The count
+/// is needed because a campaign can start and end before the background task reads the state again.
 #[derive(Debug, Clone, Copy, Default)]
 struct RaftReport {
     view: RaftView,
@@ -67,7 +68,7 @@ impl Contender {
         }
     }
 
-    /// Returns a watch on the order of the znodes.
+    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if any.
     pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
@@ -132,8 +133,9 @@ async fn compete(
     board.close().await;
 }
 
-/// Converts a report to inputs of the election. If a campaign started and was lost since the last report, first adds
-/// the `Campaigning` view that the election has missed.
+/// Converts raft's latest state to inputs for the [`Election`] state machine. A campaign may have started and been lost
+/// since the previous report. In that case a `Campaigning` input comes first, so that the state machine notices the
+/// loss.
 fn seen(told: RaftReport, lost: &mut u64) -> Vec<Input> {
     let missed = std::mem::replace(lost, told.lost) != told.lost;
     let campaign = missed.then_some(Input::Raft(RaftView::Campaigning));
