@@ -1,7 +1,7 @@
-//! Limits the memory that the images of each owner take.
+//! Limits the memory that each tenant's images take. A tenant is identified by `PullRequest::owner`.
 //!
-//! The configuration and the users of an image stay in memory, up to 768 KiB. Garbage collection cannot remove an image that is in
-//! use, so without a limit the tasks of one owner could fill the agent's memory.
+//! An image's configuration, `/etc/passwd` and `/etc/group` stay in memory, up to 768 KiB in total. Garbage collection
+//! cannot remove an image that is in use, so without a limit the tasks of one tenant could fill the agent's memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use crate::image::{Image, ImageKey};
 use crate::pull::PullError;
 use crate::sync::WeakMap;
 
-/// Memory for the images that one owner uses. A typical image takes a few KiB.
+/// Maximum memory of all images that one tenant uses. A typical image takes a few KiB.
 const OWNER_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Default)]
@@ -19,18 +19,19 @@ pub(crate) struct Budgets(WeakMap<String, Budget>);
 #[derive(Default)]
 struct Budget {
     bytes: AtomicUsize,
-    /// All uses of an image by one owner share a charge.
+    /// The memory reserved for each image that the tenant uses. An image counts once, however many tasks use it.
     charges: WeakMap<ImageKey, Charge>,
 }
 
-/// The part of a budget that one image takes. Dropping it frees that part.
+/// A reservation of one image's memory in a tenant's budget. Dropping this value releases the reservation.
 pub(crate) struct Charge {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
 impl Budgets {
-    /// Charges `owner` for `image` as long as the returned value or a clone exists. Fails if the owner's budget is used up.
+    /// Counts the memory of `image` against the budget of the tenant `owner`, until the returned image and its clones
+    /// are dropped. Fails if the tenant's budget would be exceeded.
     pub(crate) fn charge(&self, owner: String, image: Image) -> Result<Image, PullError> {
         let budget = self.0.share(owner, |_| true, Budget::default);
         let mut is_exceeded = false;

@@ -19,7 +19,8 @@ const LAYER_BYTES: usize = 256;
 pub struct Image {
     pub(crate) reference: Arc<Reference>,
     pub(crate) content: Arc<Content>,
-    /// `None` until the image is handed to a requester, and after a restart.
+    /// Counts this image against the memory budget of the tenant that requested it. `None` until `Images::pull` returns
+    /// the image, and for an image that was recovered after a restart.
     pub(crate) _charge: Option<Arc<Charge>>,
 }
 

@@ -24,7 +24,7 @@ pub struct ImageConfig {
     pub working_dir: String,
 }
 
-/// The identity of a layer.
+/// The two digests that identify a layer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LayerIds {
     /// Digest of the uncompressed archive.

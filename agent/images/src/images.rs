@@ -54,7 +54,7 @@ impl Images {
     ///
     /// # Errors
     /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
-    /// if the disk is still full after garbage collection, or if the owner uses too many images.
+    /// if the disk is still full after garbage collection, or if the tenant uses too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
         let PullRequest { reference, always_pull, credentials, owner, progress } = request;
         let store = match self.0.store.get() {

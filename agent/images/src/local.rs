@@ -83,7 +83,8 @@ impl LocalImage {
         // Allow any path: the operator, not a task, placed these files and any links to them.
         let files = LocalFiles::open(path, &[PathBuf::from("/")], false)?;
         let is_docker = files.contains(Path::new(DOCKER_MANIFEST));
-        // If the file is named `NAME:TAG.tar`, ignore the tag inside the archive. Select by tag only in `NAME.tar`.
+        // Choose what to look for inside the archive. A file named `NAME:TAG.tar` already matches the requested tag, so
+        // the tags inside it are ignored. In `NAME.tar`, the image is selected by its tag.
         let tag = (*path == untagged).then_some(if is_docker { &name } else { tag });
         let selector = Selector { tag, digest: reference.digest };
         if is_docker { read_docker(files, selector) } else { read_oci(files, selector, config) }

@@ -13,8 +13,8 @@ pub(crate) const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
 /// Maximum nesting depth of image indexes (manifest lists). Real images have at most one index.
 pub(crate) const INDEX_DEPTH_MAX: usize = 3;
 
-/// Maximum number of layers. overlayfs allows 500 lower directories, and the caller of this crate needs one of them
-/// for a layer of its own.
+/// Maximum number of layers in an image. overlayfs allows 500 lower directories, and the containerizer adds one layer
+/// of its own.
 pub(crate) const LAYERS_MAX: usize = 499;
 
 /// Maximum number of names, and of characters per name, that an error quotes from an untrusted document.

@@ -39,7 +39,8 @@ pub(crate) struct Pull {
 
 impl Pull {
     async fn run(self, reporter: Reporter) -> Result<Image, PullError> {
-        // Check the cache again: another pull may have stored the image while this pull waited for a permit.
+        // Check the cache again: another pull may have stored the image while the limit on concurrent pulls delayed
+        // this pull.
         if !self.always_pull
             && let Some(image) = self.store.cached_image(&self.reference, self.access)
         {
@@ -78,7 +79,8 @@ impl Pull {
         result
     }
 
-    /// Stores a new image. If the disk fills up, for example with inodes, removes all unused data and tries once more.
+    /// Downloads, unpacks and stores a new image. If the disk runs out of space or inodes, removes all unused data and
+    /// tries once more.
     async fn install(
         &self,
         key: &ImageKey,

@@ -199,8 +199,8 @@ impl fmt::Display for Location {
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,
         };
-        // Print `docker://` if a repository or host has a name such as `oci`, which would otherwise parse as a
-        // local source.
+        // Add the prefix `docker://` if the name could be mistaken for a local image. For example, the repository `oci`
+        // with a tag would be parsed as the local format `oci:`.
         let first = name.split(':').next();
         let is_ambiguous = LocalFormat::ALL.iter().any(|f| f.prefix().strip_suffix(':') == first);
         write!(f, "{}{name}", if is_ambiguous { "docker://" } else { "" })

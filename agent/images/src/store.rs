@@ -1,7 +1,9 @@
-//! The store: layers, images, downloads and cached files on disk, their records, and an index in memory.
+//! The image store. It consists of files on disk (layers, downloads and cached files), a database with their records,
+//! and an index in memory.
 //!
-//! Leases are reference counts. The index holds one `Arc` of each item and hands out clones only under its lock. An item
-//! with a count of one is therefore unused, and stays unused until the lock is released.
+//! A *lease* is a clone of an item's `Arc`, and protects the item from garbage collection. The index holds one `Arc` of
+//! each item and hands out clones only under its lock. An item with a reference count of one is therefore unused, and
+//! stays unused until the lock is released.
 //!
 //! Records are written under the same lock, so that they change in the same order as the index. No thread waits for the
 //! disk while it holds the lock.
@@ -46,7 +48,8 @@ pub(crate) struct ImageStore {
     index: Mutex<Index>,
     /// Signals that a key was removed from [`Index::filling`].
     filled: Condvar,
-    /// Held during garbage collection, so that two collections do not both free the same missing space.
+    /// Allows only one garbage collection at a time. Two concurrent collections would each try to free the full amount
+    /// of missing space, and so remove too much.
     collecting: Mutex<()>,
     /// Generates the directory names of layers. Layers have their own counter to keep these names short, because
     /// the options of an overlay mount list them all.

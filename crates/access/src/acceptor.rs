@@ -51,7 +51,7 @@ impl Acceptor {
         Some(Self { tls: tls.clone(), plaintext: Plaintext::Nobody })
     }
 
-    /// Also accepts plaintext connections from these callers.
+    /// Returns an acceptor that also accepts unencrypted connections from the callers that `plaintext` selects.
     pub fn allowing(self, plaintext: Plaintext) -> Self {
         Self { plaintext, ..self }
     }

@@ -120,8 +120,9 @@ impl fmt::Debug for Authenticator {
 }
 
 impl Authenticator {
-    /// Creates an authenticator that accepts `known` and client certificates. `own` is the principal that the
-    /// server uses with its peers; `realm_of` maps a path to its realm.
+    /// Creates an authenticator that accepts client certificates, and the credentials and tokens that `known` can
+    /// verify. `own` is the principal with which this master authenticates to other masters. `realm_of` returns the
+    /// authentication requirement of a URL path.
     pub fn new(
         known: Known,
         own: Option<Principal>,

@@ -92,7 +92,7 @@ mod tests {
         let inner = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = ShortChains(inner.build().expect("a verifier"));
 
-        // Any of these CAs could have signed any other.
+        // These CAs all have the same name, so the verifier has to try each as the issuer of every other CA.
         let others = Vec::from_iter((0..10).map(|_| authority("loop")));
         let client = KeyPair::generate().expect("a key");
         let of = |issuer| {

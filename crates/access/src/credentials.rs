@@ -287,7 +287,7 @@ mod tests {
                 checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
-        // All guesses are submitted before `b` logs in.
+        // Wait until all 300 wrong secrets are submitted, and only then log in as `b`.
         while begun.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }

@@ -89,7 +89,7 @@ mod tests {
         let port = server.local_addr().expect("an address").port();
         let name = format!("localhost:{port}");
         if lookup_host(&name).await.expect("is known").count() == 1 {
-            // This machine has IPv4 only.
+            // `localhost` has only an IPv4 address on this machine, so the choice between addresses cannot be tested.
             dial(&name).await.expect("connects");
             return;
         }

@@ -1,4 +1,4 @@
-//! Names of endpoints in paths.
+//! Maps the path of an HTTP request to a known endpoint.
 
 /// Returns the entry of `endpoints` that matches a path. Libprocess, Mesos' HTTP server, matched the longest
 /// known prefix and ignored the rest, so some clients request `/slaves/ID`. Old tools append `.json`.

@@ -48,10 +48,11 @@ pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
     value.to_str()?.strip_prefix(SOCKET).map(PathBuf::from)
 }
 
-/// Parses a flag that names a file, a directory or a plugin.
+/// Parses a flag that names a file, a directory or a plugin's socket.
 ///
 /// # Errors
-/// A plugin socket is not an absolute path in a dedicated directory. That directory is hidden from tasks.
+/// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. The socket needs its own
+/// directory because that whole directory is hidden from tasks.
 pub fn place_flag(text: &str) -> Result<PathBuf, String> {
     let place = PathBuf::from(text);
     match plugin_socket(&place) {

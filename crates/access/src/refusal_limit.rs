@@ -88,7 +88,7 @@ impl RefusalLimit {
 mod tests {
     use super::*;
 
-    /// The attack: ACCEPTs with ten thousand invalid tasks each.
+    /// Simulates a framework that floods the log with ACCEPT calls of ten thousand invalid tasks each.
     #[test]
     fn limits_refusals_per_principal_and_window() {
         let (mut limit, start) = (RefusalLimit::new(), Instant::now());

@@ -38,6 +38,8 @@ pub enum Owner {
 }
 
 impl SocketAddresses {
+    /// Returns the local and the remote address of `stream`.
+    ///
     /// # Errors
     /// The connection is closed.
     pub fn of(stream: &TcpStream) -> io::Result<Self> {
@@ -71,7 +73,8 @@ impl SocketAddresses {
         let closed = async {
             match stream.peek(&mut [0]).await {
                 Ok(0) => io::ErrorKind::ConnectionReset.into(),
-                // The server has sent data, so the connection is open. Leave the result to the owner lookup.
+                // The server has sent data, so the connection is open. Never finish, so that `peer_owner` wins the
+                // `select!` below.
                 Ok(_) => std::future::pending().await,
                 Err(error) => error,
             }

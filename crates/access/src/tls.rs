@@ -62,7 +62,7 @@ struct Files {
     ca: PathBuf,
     /// Name that the certificates of masters must have.
     master_name: String,
-    /// Certificate and key.
+    /// Paths of this process's certificate and private key, if it has them.
     own: Option<(PathBuf, PathBuf)>,
 }
 

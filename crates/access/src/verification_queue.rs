@@ -36,8 +36,9 @@ pub(crate) struct Guess<C> {
     pub(crate) callers: Vec<C>,
     digest: [u8; 32],
     network: Option<IpAddr>,
-    /// Number of secrets for the same principal and from the same network that were waiting when this secret was
-    /// queued. Low ranks are checked first, so one network cannot crowd out other networks.
+    /// Priority in the queue; low ranks are checked first. The rank is the number of earlier secrets, for the same
+    /// principal and from the same network, that were waiting when this secret arrived. A flood from one network
+    /// therefore cannot crowd out other networks.
     rank: usize,
 }
 
@@ -89,7 +90,8 @@ impl<C> VerificationQueue<C> {
     }
 }
 
-/// Returns a fast, fixed-length digest. Digests are kept only in memory and compared in constant time.
+/// Returns the SHA-256 digest of a secret, which is much cheaper to compute than the Argon2 hash. Such digests are kept
+/// only in memory and compared in constant time.
 pub(crate) fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
@@ -137,7 +139,8 @@ mod tests {
     fn wrong_secrets_do_not_lock_out_other_networks() {
         let mut guesses = VerificationQueue::default();
         for number in 0..300 {
-            // A local process can choose among many addresses.
+            // Send each guess from a different loopback address, as a local attacker could. These addresses must all
+            // count as one network.
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
             guesses.push(Some("a"), &number.to_string(), Some(address.into()), ());
         }

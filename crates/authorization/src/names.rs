@@ -10,7 +10,7 @@ pub(crate) enum Names {
     Some(Vec<String>),
 }
 
-/// `{"type": "ANY"}` or `{"values": ["a", "b"]}`.
+/// The JSON form of a rule's principals or objects: `{"type": "ANY"}` or `{"values": ["a", "b"]}`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entity {

@@ -22,7 +22,8 @@ pub(crate) struct Arrival {
     /// Holds the body's memory reservation (`charge`) while the reader waits for more bytes, so that another
     /// request can reclaim the memory.
     loan: Option<Loan>,
-    /// Start time of the current part, and its number of received bytes.
+    /// The body is timed in parts of [`PART`] bytes. `since` is the start time of the current part, and `part` is the
+    /// number of its bytes received so far.
     since: Instant,
     part: usize,
     deadline: Pin<Box<Sleep>>,

@@ -99,7 +99,8 @@ pub async fn read_body(
     loop {
         let received = first.as_ref().map_or(whole.len(), Bytes::len);
         let frame = match body.is_end_stream() {
-            // Apply no timeout: the whole body has arrived, and the request is only waiting for a response slot.
+            // The whole body has arrived, so apply no timeout. This read may still wait, because the connection limits
+            // how many responses are prepared at once; see `response_slots`.
             true => body.frame().await,
             // Cancel-safe: a frame is either received in full or stays in the body.
             false => tokio::select! {

@@ -29,7 +29,7 @@ static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
 pub struct Priority(Arc<AtomicBool>);
 
 impl Priority {
-    /// Gives priority to the connection of the request with these extensions.
+    /// Exempts a connection from throttling. `extensions` are those of any request on that connection.
     pub fn raise(extensions: &Extensions) {
         if let Some(Self(is_raised)) = extensions.get() {
             is_raised.store(true, Ordering::Relaxed);
@@ -59,7 +59,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         let polled = Pin::new(&mut serving).poll(context);
         was_long = began.elapsed() >= LONG_TURN;
         if was_long && place.is_some() && polled.is_pending() {
-            // Keep the permit until this task is polled again, after all other ready tasks.
+            // Keep the permit and yield to the runtime. The permit is held until this connection is polled again, so
+            // the other ready tasks run before another busy connection gets the permit.
             held = place;
             context.waker().wake_by_ref();
         }

@@ -23,8 +23,8 @@ use crate::unread::{ConnectionMemory, Counted};
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
 
-/// An incomplete request is not counted against the memory limit unless it holds more than this many bytes. hyper
-/// needs this much for a typical request.
+/// An incomplete request of up to this many bytes does not count against the memory limit. hyper's buffer has this size
+/// even for a typical request.
 const FREE_HEAD_BYTES: usize = 16 * 1024;
 
 /// Response to an HTTP/1.1 request that times out.
@@ -57,7 +57,7 @@ struct Reading {
     /// The first bytes of the connection, used to detect the protocol.
     first: [u8; HTTP2.len()],
     length: usize,
-    /// The connection's number of requests when the read deadline was last updated.
+    /// The number of requests that the connection had started when the read deadline was last updated.
     requests: u64,
 }
 
@@ -114,8 +114,9 @@ impl Connection {
         }
     }
 
-    /// Counts the memory that hyper holds while waiting for the peer: the partial request plus `room` bytes of
-    /// free buffer. Otherwise peers could exhaust memory with large requests that they never finish.
+    /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the bytes received so
+    /// far plus `room` bytes of free space. Without this count, peers could exhaust memory with large requests that
+    /// they never finish.
     fn count_incomplete(&mut self, room: usize) {
         let is_head = !self.admitted.is_busy() && !self.is_http2();
         let bytes = room + if is_head { self.reading.head } else { 0 };
@@ -200,7 +201,8 @@ impl AsyncRead for Connection {
                 "the peer sent too many HTTP/2 control frames, such as pings",
             )));
         }
-        // Only on HTTP/1.1 do new bytes start a request. On HTTP/2 they may acknowledge a ping, for example.
+        // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
+        // belong to a request: they may acknowledge a ping, for example.
         let begins = first && this.admitted.requests() > 0 && !this.is_http2();
         if begins && !this.admitted.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);

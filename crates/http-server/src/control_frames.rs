@@ -39,9 +39,11 @@ const UPDATES_PER_REQUEST: u64 = 2;
 pub(crate) struct ControlFrames {
     scanner: FrameScanner,
     allowed: u64,
-    /// Allowance for window updates, in addition to `allowed`.
+    /// Number of WINDOW_UPDATE frames that the peer may still send before they count against `allowed`, the number of
+    /// control frames that the peer may still send.
     allowed_updates: u64,
-    /// Bytes sent to the peer that have not yet been credited to `allowed`.
+    /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
+    /// [`BYTES_PER_FRAME`] bytes.
     sent: u64,
     /// The time up to which `allowed` has been refilled.
     since: Instant,

@@ -12,7 +12,7 @@ pub(crate) const HEADERS: u8 = 1;
 pub(crate) const WINDOW_UPDATE: u8 = 8;
 pub(crate) const CONTINUATION: u8 = 9;
 
-/// The position in the frames of one connection.
+/// Finds the HTTP/2 frame headers in the bytes that one connection receives, also across several reads.
 #[derive(Debug)]
 pub(crate) struct FrameScanner {
     head: [u8; HEAD_BYTES],

@@ -1,8 +1,9 @@
 //! Counts the bytes that peers send before they authenticate.
 //!
-//! A peer can make the server buffer a partial TLS handshake, bodies just too small to count against the memory
-//! budget, or data for queued requests. Thousands of connections with half a megabyte each would exhaust memory.
-//! All bytes from an unauthenticated peer therefore count as held until all its requests are answered.
+//! A peer can make the server buffer a partial TLS handshake, bodies just too small to count against the memory budget,
+//! or data for queued requests. Thousands of connections with half a megabyte each would exhaust memory. Every byte
+//! from an unauthenticated peer therefore counts against its connection's memory, until all the peer's requests are
+//! answered.
 
 use std::io;
 use std::pin::Pin;
@@ -25,7 +26,7 @@ pub(crate) struct MeteredSocket {
     memory: Arc<ConnectionMemory>,
     /// Bytes received since the connection was last idle.
     received: usize,
-    /// The request count when the connection was last idle.
+    /// The number of requests that the connection had started when `received` was last reset.
     requests: u64,
     counted: Option<Counted>,
 }

@@ -35,7 +35,8 @@ impl PageFlags {
             Ok(authority) => authority.host().to_owned(),
             Err(_) => name.to_owned(),
         });
-        // Clients do not use the machine's name to reach a loopback address.
+        // Accept this machine's host names too, unless the server listens on loopback. Clients do not use those names
+        // to reach a loopback address.
         let machine = if ip.is_loopback() { Vec::new() } else { machine_names() };
         let names = own.chain(machine).chain(self.allowed_hosts.iter().cloned());
         PageRules::new(names, self.jsonp)

@@ -102,7 +102,8 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
             }
             requests.poll(context, &mut allowed);
             if was_unauthenticated && !(requests.is_unauthenticated)() {
-                // The connection may have stopped reading until the peer is authenticated.
+                // The peer has just authenticated. Poll the connection again, because it may have paused reading while
+                // the peer was unauthenticated.
                 context.waker().wake_by_ref();
             }
         }
@@ -163,7 +164,8 @@ mod tests {
                 if now == CONNECTIONS * 1000 { Poll::Ready(longest) } else { Poll::Pending }
             }));
             let longest = other.await.expect("all requests begin");
-            // Allow twice the limit, because the runtime may run new tasks first.
+            // Each connection may start `BEGIN_PER_TURN` requests between two polls of the other task. Allow twice
+            // that, because the runtime may run newly spawned tasks first.
             assert!(longest <= 2 * CONNECTIONS * BEGIN_PER_TURN, "{longest} requests in between");
         });
     }

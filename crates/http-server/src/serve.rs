@@ -71,8 +71,9 @@ pub async fn serve(
             // The peer disconnected before it was accepted.
             Err(error) if is_the_peers(&error) => continue,
             Err(error) => {
-                // Evict a connection; new connections wait in the backlog. Pause to avoid spinning, because the
-                // kernel does not signal when a descriptor is free.
+                // The process has probably run out of file descriptors. Close a connection to free a descriptor; new
+                // connections wait in the listen backlog meanwhile. Then sleep to avoid a busy loop, because the kernel
+                // does not signal when a descriptor is free.
                 limiter.displace();
                 limiter.report_failure(&error);
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -186,8 +187,8 @@ fn prepare(stream: &TcpStream, peer: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(peer))?;
-    // With a user timeout and keepalive, the kernel closes the connection at the first probe after the timeout.
-    // Keepalive times are in whole seconds.
+    // Send keepalive probes at short intervals: the kernel closes an idle connection to a dead peer only at the first
+    // probe after `TCP_USER_TIMEOUT`. The interval cannot be shorter than one second.
     let interval = (peer / 3).max(Duration::from_secs(1));
     let probes = TcpKeepalive::new().with_time(peer).with_interval(interval).with_retries(3);
     socket.set_tcp_keepalive(&probes)

@@ -13,18 +13,20 @@ use crate::frame_scanner::{FrameScanner, HEADERS};
 /// Number of streams that a connection may open before it lets other tasks run.
 const STREAMS_PER_TURN: usize = 16;
 
-/// Holds back the bytes of one connection that exceed its turn.
+/// Limits how many new HTTP/2 streams hyper sees at once on one connection. After [`STREAMS_PER_TURN`] streams, buffers
+/// the remaining received bytes until other tasks have had a chance to run.
 #[derive(Debug, Default)]
 pub(crate) struct StreamPacer {
     scanner: FrameScanner,
-    /// Streams that were opened since the last pause.
+    /// Number of streams opened since the connection's task last yielded or waited for data.
     opened: usize,
-    /// Received bytes that hyper has not seen yet; at most one read.
+    /// Received bytes that have not been passed to hyper yet. They are at most the result of one socket read.
     held: Vec<u8>,
 }
 
 impl StreamPacer {
-    /// Pauses once if the connection has used up its turn. Otherwise moves held bytes to `buffer`, and returns whether there were any.
+    /// Moves buffered bytes to `buffer`, and returns whether there were any. If the connection has opened
+    /// [`STREAMS_PER_TURN`] streams, instead resets that count and yields to the runtime once.
     pub(crate) fn poll_held(
         &mut self,
         context: &mut Context<'_>,
@@ -42,12 +44,14 @@ impl StreamPacer {
         Poll::Ready(!held.is_empty())
     }
 
-    /// Starts a new turn, because the connection waits for its peer.
+    /// Resets the count of opened streams. Call this when a read has to wait for the peer, because other tasks can run
+    /// during that wait.
     pub(crate) fn pause(&mut self) {
         self.opened = 0;
     }
 
-    /// Scans `buffer` from `start` on, and takes back the bytes that exceed this turn.
+    /// Counts the new streams in `buffer`, from the offset `start`. Once the count reaches [`STREAMS_PER_TURN`],
+    /// removes the remaining bytes from `buffer` and keeps them for a later read.
     pub(crate) fn limit(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
         let mut rest = &buffer.filled()[start..];
         while self.opened < STREAMS_PER_TURN

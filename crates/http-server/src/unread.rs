@@ -24,8 +24,9 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 /// dispatching it.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
-/// Maximum number of items that a single response adds to a connection's count: the stream, the whole response, and
-/// the chunks in flight. A connection with no more items than this is assumed to hold only one response.
+/// Maximum number of `Counted` values that a single response holds at once: one for its stream, one for the whole
+/// response, and those of the chunks being sent. A connection with no more values than this is assumed to hold only one
+/// response.
 const PIECES_OF_ONE: usize = 4;
 
 /// Counts the memory of the unread responses of one port. Clones share the count.
@@ -50,7 +51,7 @@ impl Shared {
         self.total.load(Ordering::Relaxed) > self.next_look.load(Ordering::Relaxed)
     }
 
-    /// Returns the total that should trigger the next scan.
+    /// Returns the total of unread bytes at which to look again for connections to close.
     fn look_after(&self) -> usize {
         let total = self.total.load(Ordering::Relaxed);
         if total > self.limit { total + self.limit / 16 } else { self.limit }
@@ -156,7 +157,8 @@ impl ConnectionMemory {
         self.backlog.close.notified().await;
     }
 
-    /// Counts a chunk until it is dropped. `is_own` means that its memory is not counted elsewhere.
+    /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If `is_own`
+    /// is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
     pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> Piece {
         let counted = if is_own { bytes.len() } else { 0 };
         Piece { bytes, _memory: self.count(counted) }

@@ -99,8 +99,9 @@ impl PageRules {
             (None, Some(origin)) => named().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
-            // Browsers omit `Origin` too when they load an image, so refuse a browser's GET request if it has side
-            // effects, or if the page chose an address that makes the browser omit `Sec-Fetch-Site`.
+            // Neither header is present. The request comes from a client that is not a browser, or from a browser that
+            // loads an image. Refuse a browser's request in two cases: it is a GET with side effects, or it uses an
+            // alias of loopback such as 0.0.0.0, for which browsers omit `Sec-Fetch-Site`.
             (None, None) => {
                 let is_disguised = || named().any(|name| is_loopback_alias(name.host()));
                 !(is_browser(headers) && (changes_by_get(request) || is_disguised()))
@@ -292,7 +293,8 @@ mod tests {
         );
     }
 
-    /// The attack: a page learns from `onload` whether a path exists.
+    /// Without this check, a web page could load a URL of the daemon as an image, and learn from the `onload` event
+    /// whether a path exists.
     #[test]
     fn refuses_browser_requests_to_aliases_of_loopback() {
         for host in ["0.0.0.0", "[::]", "[::ffff:7f00:1]", "[::ffff:0:0]"] {

@@ -21,7 +21,8 @@ const PIECE: usize = 64 * 1024;
 /// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
 const ON_THE_WAY: usize = 12 * 1024 * 1024;
 
-/// Size of a response that is too small to be charged, and the limit for all unread responses.
+/// `SHORT` is the size of a response that is too small to count against the memory budget. `UNREAD` is the server's
+/// limit for the total size of unread responses.
 const SHORT: usize = 47 * 1024;
 const UNREAD: usize = 2 * 1024 * 1024;
 
@@ -114,7 +115,7 @@ fn http2_get(stream: u32, path: &str) -> Vec<u8> {
 /// Regression test: a thousand 47 KB responses per connection took 2 GB on a master.
 #[tokio::test]
 async fn a_peer_with_many_unread_answers_loses_its_connection() {
-    // The peer timeout is too long to be the cause of the disconnect.
+    // Use a very long peer timeout, so that only the limit on unread responses can close the connection.
     let server = Server::start(10 * PATIENCE).await;
     let ask = |count: u32| {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));

@@ -141,7 +141,8 @@ async fn burst(
     requests: usize,
     answers: usize,
 ) -> TcpStream {
-    // HPACK: the method and the scheme from the static table, then literal values for its entries 4, 1 and 23.
+    // Encode the headers with HPACK. `:method` and `:scheme` come from the static table. `:path`, `:authority` and
+    // `authorization` (table entries 4, 1 and 23) have literal values.
     let literal = |name: &[u8], value: &[u8]| [name, &[value.len() as u8], value].concat();
     let mut block =
         [literal(&[0x82, 0x86, 4], path.as_bytes()), literal(&[1], b"localhost")].concat();
@@ -170,7 +171,8 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
-    // A thousand open streams would exceed this limit, and the server would close their connection.
+    // Use a low memory limit. If the server accepted a thousand streams from one peer, they would exceed the limit, and
+    // the server would close that connection.
     let limits = Limits { unread: 3 << 20, ..Limits::new(CONNECTIONS) };
     let (router, budget) = (authenticator().before(router), Budget::new(1 << 20));
     tokio::spawn(serve(

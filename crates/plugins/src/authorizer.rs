@@ -44,7 +44,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
             ended = listen(&channel, &sender, &mut is_first) => ended,
             () = sender.closed() => return,
         };
-        // Reset the backoff only after a stable connection, so that a flapping plugin counts as down.
+        // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
+        // one outage, with growing delays and a single warning.
         if begun.elapsed() > RETRY_LAST {
             retry = RETRY_FIRST;
             is_away = false;

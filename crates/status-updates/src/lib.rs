@@ -9,7 +9,7 @@
 //! - A stream is removed when its terminal update is acknowledged.
 //! - Duplicate updates and acknowledgements have no effect.
 //!
-//! This crate persists nothing. The owner must checkpoint each update before pushing it, and push
+//! This crate persists nothing. The caller must checkpoint each update before pushing it, and push
 //! unacknowledged updates again after a restart. Each step costs O(log streams).
 
 mod backoff;

@@ -9,7 +9,7 @@ use mezzo_types::Uuid16;
 /// small number is enough, because senders repeat only updates in flight.
 pub const REMEMBERED_ACKNOWLEDGEMENTS: usize = 32;
 
-/// An update, with a body that is returned to the owner for sending.
+/// A status update. This crate does not inspect `body`; it only returns the body to the caller for sending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update<B> {
     pub uuid: Uuid16,

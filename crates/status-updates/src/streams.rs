@@ -20,7 +20,7 @@ pub struct UpdateStreams<K, B> {
     pub(crate) effects: VecDeque<Effect<K, B>>,
 }
 
-/// An action for the owner to perform.
+/// An action that the caller of [`UpdateStreams`] must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<K, B> {
     Send { stream: K, update: Update<B> },
@@ -53,7 +53,7 @@ pub enum Acknowledged {
     Duplicate,
 }
 
-/// An acknowledgement that matches no update. The owner should count and drop it.
+/// An acknowledgement that matches no update. The caller should count it in a metric and otherwise ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcknowledgement {
     #[error("the acknowledgement is for a task or operation that has no status update stream")]

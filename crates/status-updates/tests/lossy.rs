@@ -14,7 +14,7 @@ struct World {
     seed: IdSource,
     now: Now,
     streams: UpdateStreams<Key, u32>,
-    /// The owner's checkpoint of unacknowledged updates.
+    /// The sender's checkpoint of unacknowledged updates.
     stored: BTreeMap<Key, VecDeque<Update<u32>>>,
     /// Next body of each stream; `None` after its terminal update.
     next: BTreeMap<Key, Option<u32>>,
@@ -90,7 +90,8 @@ impl World {
                     let first = self.stored.get_mut(&key).and_then(VecDeque::pop_front).unwrap();
                     assert_eq!(first.uuid, uuid);
                 }
-                // A late duplicate acknowledgement.
+                // Only a late duplicate acknowledgement may be rejected, never the acknowledgement of the update in
+                // flight.
                 Err(_) => assert!(
                     self.stored.get(&key).is_none_or(|s| s.front().is_none_or(|u| u.uuid != uuid))
                 ),

@@ -92,7 +92,7 @@ pub struct Shortage {
     pub headroom: u64,
     /// True if even the writes of existing work have to wait in memory.
     pub full: bool,
-    /// True if a quota is exceeded. `free` does not reflect quotas.
+    /// True if a disk quota is exceeded. `free` may still be large then, because it describes the whole file system.
     pub quota: bool,
     /// True if the file system has too few free inodes.
     pub inodes: bool,
@@ -199,7 +199,8 @@ impl SpaceMonitor {
         }
     }
 
-    /// Returns whether another file of the reserve's size can be allocated. This is the only way to test a quota.
+    /// Returns whether the disk quota has space again, by allocating a temporary file as large as the reserve file.
+    /// There is no other way to test a quota.
     pub fn has_quota(&self) -> bool {
         let Some(room) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);

@@ -181,7 +181,8 @@ impl WriteError {
         let source = EngineError::from(error);
         match cause {
             Cause::ReadOnly => Self::ReadOnly { dir, source },
-            // Writes in progress fail with EIO when the file system turns read-only.
+            // When the file system becomes read-only, writes in progress fail with EIO instead of EROFS. Detect that
+            // case with a probe.
             Cause::Other if turned_read_only(&dir) => Self::ReadOnly { dir, source },
             _ => Self::Failed { dir, source },
         }
@@ -275,7 +276,8 @@ impl Cause {
     fn of(error: &rocksdb::Error) -> Self {
         let text = error.as_ref();
         let has = |part: &str| text.contains(part);
-        // Check for a lock error first; its `strerror` text is "No locks available".
+        // RocksDB has two messages for a locked store: the first if this process holds the lock, the second if another
+        // process does.
         if has("lock hold by current process")
             || has("While lock file") && has("temporarily unavailable")
         {

@@ -34,7 +34,8 @@ pub const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// may block appends to the file for the whole sync, which would block the writers.
 const SYNC_PATIENCE: Duration = Duration::from_millis(50);
 
-/// Retry interval on a full disk. RocksDB itself checks every five seconds.
+/// Interval between attempts to resume writing while the disk is full. RocksDB itself checks for free space every five
+/// seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time that RocksDB gets to resume once the disk has space again. It retries every five seconds, but never if it could not create
@@ -78,7 +79,7 @@ pub(crate) struct GroupCommit {
 
 /// The outcome of a sync.
 enum Synced {
-    /// The sequence number of the last durable write.
+    /// The sync succeeded. Holds the sequence number of the last durable write.
     To(u64),
     Lacks(OutOfSpace),
 }
@@ -93,7 +94,8 @@ struct State {
     draining: bool,
     /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
-    /// The time since which the disk has had space again, while RocksDB still refuses to write.
+    /// The time at which free space was first seen again after a full disk. Set only while RocksDB still refuses to
+    /// write.
     space_since: Option<Instant>,
     /// The kind of the current out-of-space error.
     out_of_space: Option<OutOfSpace>,
@@ -261,8 +263,8 @@ impl GroupCommit {
         if let Some(out_of_space) = WriteError::out_of_space(&error) {
             return Ok(out_of_space);
         }
-        // If a concurrent write hit the full disk first, this error only says that the file failed earlier. Try a
-        // write without data to get the original cause from RocksDB.
+        // If a concurrent write hit the full disk first, RocksDB reports only that an earlier write failed, without the
+        // cause. Try a write without data, whose error contains the original cause.
         let mark = self.state().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
@@ -286,7 +288,8 @@ impl GroupCommit {
                 "no space left on the file system of the store: writes are waiting in memory; \
                  free some space (no restart is needed)"
             }
-            // Do not delete the reserve file now: its space is needed to reopen the store.
+            // Keep the reserve file (space preallocated for emergencies) for now. Its space is needed later to reopen
+            // the store.
             OutOfSpace::Quota => {
                 "the disk quota of the store is used up: writes cannot be synced to disk; free \
                  some space, and the daemon then restarts itself to reopen the store"
@@ -312,7 +315,8 @@ impl GroupCommit {
         let mut state = self.state();
         if state.dirty_since.is_none() {
             state.dirty_since = Some(Instant::now());
-            // Only the first write after a sync wakes the thread, to set its timer.
+            // This is the first write since the last sync, so wake the sync thread to set its flush timer. If writers
+            // are waiting for a sync, the thread has been woken already.
             if state.waiting.is_empty() {
                 drop(state);
                 self.wake.notify_one();
@@ -370,7 +374,8 @@ impl GroupCommit {
                         Ok(())
                     }
                     Ok(Synced::Lacks(out_of_space)) => {
-                        // Requeue the waiters ahead of any that joined during the sync.
+                        // The disk is full, so this sync must be repeated. Put its writers back into the queue, ahead
+                        // of the writers that began to wait during the sync.
                         self.enter_full(&mut state, out_of_space);
                         state.dirty_since.get_or_insert(began);
                         state.waiting.splice(0..0, waiting);
@@ -406,7 +411,8 @@ impl GroupCommit {
             return Ok(Synced::Lacks(self.out_of_space(error)?));
         }
         if looks {
-            // Syncing deleted or unmounted files succeeds, so check the path.
+            // A sync succeeds even if the files were deleted or unmounted, so check that the store's directory still
+            // exists.
             if self.directory.is_gone() {
                 return Err(WriteError::Gone { dir: self.dir.clone() });
             }
@@ -486,9 +492,11 @@ impl GroupCommit {
         self.wake.wait_timeout(state, time).unwrap_or_else(PoisonError::into_inner).0
     }
 
-    /// Checks whether RocksDB accepts writes again, by trying a write without data. RocksDB never recovers from a
-    /// quota error. In that case, once the quota has space, this fails the store with [`WriteError::Reopen`]. The same
-    /// happens after [`RESUME_TIMEOUT`].
+    /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without data.
+    ///
+    /// Fails the store with [`WriteError::Reopen`] if RocksDB cannot recover by itself. That happens in two cases: an
+    /// exceeded quota has space again, or RocksDB still refuses to write [`RESUME_TIMEOUT`] after the disk got free
+    /// space.
     fn try_again(&self) {
         let state = self.state();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
@@ -514,7 +522,8 @@ impl GroupCommit {
                     "the disk has free space again: the store resumes writing"
                 );
             }
-            // Record errors other than out-of-space as fatal; the main loop handles them.
+            // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless space has been free
+            // for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
                 let has_space = !is_low_on_space(&self.dir);
                 let mut state = self.state();

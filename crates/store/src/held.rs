@@ -31,7 +31,7 @@ impl Notice {
     }
 }
 
-/// Batches in the order in which they were written.
+/// The queue of batches that wait in memory because the disk is full or slow, oldest first.
 #[derive(Default)]
 pub(crate) struct Held {
     batches: VecDeque<(Batch, Notice)>,

@@ -17,8 +17,8 @@ use crate::wal;
 /// Unit of `st_blocks`.
 const BLOCK: u64 = 512;
 
-/// The file is extended only if at least this many allocated bytes lie beyond its end. Every file has a few such
-/// bytes in its last block.
+/// Minimum number of preallocated bytes beyond the end of the log file for which the file is extended. The minimum is
+/// needed because every file has a few unused bytes in its last block.
 const WORTHWHILE: u64 = 64 << 10;
 
 /// Extends the newest log file to its allocated size. Concurrent writes are unaffected. If RocksDB has just

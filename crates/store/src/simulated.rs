@@ -67,8 +67,8 @@ impl Disk {
         *present = Arc::new(synced.clone());
     }
 
-    /// Sets whether the disk is too full for new work. Writes still succeed. The real store would hold them and
-    /// block syncs; the simulation has to model that stall itself.
+    /// Sets whether the disk is reported as too full for new work. Writes still succeed. On a full disk the real store
+    /// queues writes in memory and blocks syncs; a simulation that needs this delay must add it itself.
     pub fn set_full(&self, full: bool) {
         self.state().full = full;
     }

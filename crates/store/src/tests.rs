@@ -170,7 +170,7 @@ fn synchronous_write_also_syncs_waiting_writers() {
     holds.recv().expect("the first round is over");
     let ticket = store.write_synced(Batch::new().put(NUMBERS, "second", "")).expect("writes");
     store.write_and_sync(Batch::new().put(NUMBERS, "third", "")).expect("syncs");
-    // The sync thread is still blocked, so only the synchronous writer can have completed this ticket.
+    // The sync thread is still blocked, so this ticket resolves only if `write_and_sync` above synced its write too.
     ticket.wait().expect("syncs");
     release.send(()).expect("the sync thread waits");
     assert_eq!(store.counts().syncs, 2);
@@ -210,7 +210,8 @@ fn unsynced_writes_are_flushed_once_and_soon() {
         assert!(Instant::now() < deadline, "the writes were never synced");
         std::thread::yield_now();
     }
-    // On a slow machine the writes span several flush intervals, but never need one sync each.
+    // Expect far fewer syncs than writes. There may be more than one sync, because on a slow machine the writes span
+    // several flush intervals.
     let counts = store.counts();
     assert_eq!((counts.writes, counts.synced_writes), (1000, 0));
     assert!(counts.syncs < 100, "{counts:?}");
@@ -298,7 +299,8 @@ fn kind_and_format_are_checked() {
         text.contains("has format 2, written by a newer Mezzo; this version reads formats up to 1"),
         "{text}"
     );
-    // A newer binary opens an older format, and a layout that lacks a family leaves it alone.
+    // A binary that supports a newer format can open the store. Opening the store with a layout that omits a column
+    // family does not remove that family.
     drop(Store::open(dir.path(), &Layout::new("test", 3, [NUMBERS])).expect("opens"));
     drop(open(dir.path()));
 }
@@ -450,7 +452,8 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             copy_with_byte_turned(dir.path(), turned.path(), ".log", end - 10);
             match Store::open(turned.path(), &layout()) {
                 Ok(store) => {
-                    // The store may open only if no later sync marker says that the damaged record was synced.
+                    // Opening may succeed only if the store cannot know that the damaged record was synced. That is the
+                    // case for the last records, which no later sync marker covers.
                     assert!(
                         !synced || number + 2 >= ends[1..].len(),
                         "synced record {number} was lost silently"
@@ -518,12 +521,12 @@ fn extended_log_file_keeps_all_writes() {
             .sum()
     };
     let mut number = 0_u32;
-    // The file is extended only periodically.
+    // Keep writing until the store has extended its log file to the preallocated size, which it does only periodically.
     while length() < 1 << 20 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
     }
-    // These writes go into the zero-filled part.
+    // These writes go into the preallocated, zero-filled part of the log file.
     for _ in 0..50 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;

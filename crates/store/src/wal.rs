@@ -137,8 +137,9 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
                 }
             };
             let Some(header) = header else { continue };
-            // Damage is harmless if the next batch continues the sequence numbers without a gap. That happens after a
-            // full disk, which tears the log: RocksDB continues in the next file without loss.
+            // Earlier damage is harmless if this batch continues the sequence numbers without a gap. That happens after
+            // a full disk: the failed write leaves a partial record, and RocksDB continues in a new file without losing
+            // data.
             if damage.is_none() || last.is_some_and(|last| header.sequence <= last + 1) {
                 (damage, is_gap) = (None, false);
                 last = last.max(Some(header.last()));
@@ -339,7 +340,7 @@ mod tests {
 
     #[test]
     fn checksum_matches_crc32c_test_vectors() {
-        // RFC 3720, B.4.
+        // The first test vector is from RFC 3720, appendix B.4.
         assert_eq!(crc32c(0, &[0; 32]), 0x8a91_36aa);
         assert_eq!(crc32c(0, b"123456789"), 0xe306_9283);
         assert_eq!(crc32c(crc32c(0, b"1234"), b"56789"), 0xe306_9283);

@@ -71,7 +71,8 @@ mod child {
         u64::from_be_bytes((*found.0).try_into().expect("a number"))
     }
 
-    /// Writes on a full disk until a write has to wait; returns how many were logged.
+    /// Writes batches to a full disk until the store has to hold a batch in memory. Returns the number of batches that
+    /// reached the write-ahead log before that.
     fn write_until_held(store: &Store, tell: &std::sync::mpsc::Sender<u64>) -> u64 {
         for number in 0_u64.. {
             let tell = tell.clone();
@@ -167,7 +168,8 @@ mod child {
         let store = Store::open(dir, &layout()).expect("opens again");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
-        // The first held batch may have reached the log in full.
+        // Allow one extra batch: the batch that first hit the full disk was held in memory, but may also have reached
+        // the log completely.
         assert!(found.len() as u64 == held || found.len() as u64 == held + 1, "{found:?}");
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
@@ -209,7 +211,8 @@ mod child {
     #[test]
     #[ignore = "the second half of kill_9_on_full_disk_keeps_logged_batches_intact"]
     fn opens_on_a_full_disk() {
-        // The first child left the file system full and used up the reserve.
+        // Opening must fail: the previous child process left the file system full, and the space of the reserve file is
+        // used up too.
         say(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
         fs::remove_file(dir.with_file_name("filler")).expect("removes");

@@ -86,7 +86,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         }
         Some(Ok(level)) => Ok(EnvFilter::default().add_directive(level.into())),
         Some(Err(error)) => Err(ParseError::from(Box::<dyn Error + Send + Sync>::from(error))),
-        // Put the user's filter last, so that its directives override those in `QUIET`.
+        // Put the user's filter last, so that it overrides `QUIET`, the default filter for noisy libraries.
         None => EnvFilter::try_new(format!("{QUIET},{filter}")),
     };
     read.map_err(|source| LogError::Filter { filter, origin, source })

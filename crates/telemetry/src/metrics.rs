@@ -416,7 +416,8 @@ mod tests {
         for line in [
             "# TYPE mezzo_master_tasks_finished counter",
             "mezzo_master_tasks_finished_total 3",
-            // If two names collide, the first in sort order wins.
+            // `master/tasks-running` and `master/tasks_running` map to the same Prometheus name. The metric whose name
+            // sorts first is exported.
             "mezzo_master_tasks_running 9.0",
             "# TYPE mezzo_registrar_state_store_seconds histogram",
             "mezzo_registrar_state_store_seconds_count 1",

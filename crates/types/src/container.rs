@@ -85,7 +85,7 @@ pub struct CommandOverrides {
     pub groups: Vec<String>,
     /// An absolute path.
     pub working_dir: Option<String>,
-    /// A program. The empty string removes the image's entrypoint.
+    /// The program that replaces the image's entrypoint. The empty string removes the entrypoint.
     pub entrypoint: Option<String>,
     pub environment: Vec<(String, String)>,
 }
@@ -94,7 +94,7 @@ pub struct CommandOverrides {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {rule}")]
 pub struct ContainerError {
-    /// The field or parameter, with its value if that helps.
+    /// The name of the invalid field or Docker parameter, optionally followed by its value.
     pub setting: String,
     pub rule: String,
 }

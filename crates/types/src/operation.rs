@@ -258,8 +258,8 @@ impl Resource {
         dynamic || self.persistence_id().is_some()
     }
 
-    /// Returns the conversion that creates this resource from the resource in the agent's configuration, which has
-    /// no dynamic reservations and no volume.
+    /// Returns the conversion from this resource's original form to its current form. The original form is the resource
+    /// as the agent's configuration declares it: without dynamic reservations and without a volume.
     pub fn made_of_configured(&self) -> Conversion {
         let mut configured = without_volume(self);
         let fixed = self.reservations.iter().take(1);

@@ -16,11 +16,11 @@ use crate::{Ranges, Scalar};
 /// time.
 pub const RESOURCES_MAX: usize = 1000;
 
-/// Resources in canonical form: sorted, with fungible resources merged and no empty entries.
-/// Equality therefore does not depend on how a list was built.
+/// Resources in canonical form: sorted, with fungible resources merged and no empty entries. Equality therefore does
+/// not depend on how a list was built.
 ///
-/// The list is a sorted vector, which beats a map for an agent's few entries. It is copy-on-write,
-/// because offers, ledgers and the allocator hold many copies of the same lists.
+/// The list is a sorted vector, which is faster than a map for an agent's few entries. It is copy-on-write, because
+/// offers, the master's records of agents and the allocator hold many copies of the same lists.
 #[derive(Clone, Default)]
 pub struct Resources(Option<Arc<Vec<Entry>>>);
 

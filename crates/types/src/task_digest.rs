@@ -26,7 +26,8 @@ impl TaskDigest {
         for info in frameworks {
             add(&info.encode_to_vec());
         }
-        // An empty part separates the lists: an encoded `FrameworkInfo` is never empty.
+        // Hash an empty part to separate the frameworks from the tasks. That is unambiguous, because an encoded
+        // `FrameworkInfo` is never empty.
         add(b"");
         for (framework, task) in tasks {
             add(framework.as_str().as_bytes());

@@ -19,9 +19,11 @@ pub fn essential_status(status: &TaskStatus) -> TaskStatus {
     }
 }
 
-/// Estimates the memory of a status. The elements of its lists can take sixty times their encoded length.
+/// Estimates the memory that a status takes. The encoded length is not enough: a list element can take sixty times as
+/// much in memory as on the wire.
 ///
-/// This runs for every update, so it counts the common lists directly; [`memory_of`] would encode the status.
+/// This function runs for every update, so it adds up the sizes of the common lists itself. The general [`memory_of`]
+/// is slower, because it encodes the status.
 pub fn status_bytes(status: &TaskStatus) -> usize {
     fn length(message: &impl Required) -> usize {
         message.encoded_len()

@@ -1,5 +1,5 @@
-//! Lets concurrent requests for the same image share one pull, which is called a *flight*. Also limits the number
-//! of running pulls of each owner (tenant).
+//! Lets concurrent requests for the same image share one pull, which is called a *flight*. Also limits the number of
+//! running pulls of each tenant.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -18,7 +18,7 @@ use crate::reference::Reference;
 use crate::store::Access;
 use crate::sync::WeakMap;
 
-/// Maximum number of running pulls per owner. There is no global limit, so a slow registry delays only the owners
+/// Maximum number of running pulls per tenant. There is no global limit, so a slow registry delays only the tenants
 /// that pull from it.
 const PULLS_PER_OWNER: usize = 4;
 
@@ -40,8 +40,8 @@ pub(crate) struct Flights {
 
 #[derive(Default)]
 struct Flight {
-    /// The future result of the pull. `None` until the pull starts, which needs a permit of the owner of any
-    /// waiting request.
+    /// The future result of the pull, or `None` until the pull starts. Several tenants may be waiting for the pull. It
+    /// starts as soon as one of them is below its limit of concurrent pulls.
     outcome: watch::Sender<Option<Outcome>>,
     reporter: Reporter,
 }
@@ -73,7 +73,8 @@ impl Flight {
         self.outcome.borrow().as_ref().is_some_and(|outcome| outcome.peek().is_some())
     }
 
-    /// Starts the pull when `turns` has a permit, unless another request starts it first.
+    /// Waits for the result of the shared pull. If no other request has started the pull yet, starts it once `turns`,
+    /// the semaphore that limits this tenant's concurrent pulls, grants a permit.
     async fn result(&self, pull: Pull, turns: Arc<Semaphore>) -> Result<Image, PullError> {
         let mut outcome = self.outcome.subscribe();
         let started = async { outcome.wait_for(Option::is_some).await.is_ok() };

@@ -86,8 +86,8 @@ impl<'a> Pipeline<'a> {
         tokio::select! {
             biased;
             Err(error) = downloads.try_collect::<()>() => {
-                // Unpacking stops at the first layer that was not downloaded. Wait for its thread, which must
-                // finish before the pull's data is removed.
+                // A download failed. The unpacker stops when it reaches the missing layer. Wait for that, because the
+                // unpacker's thread must finish before the pull's data is removed.
                 let _ = unpacking.await;
                 Err(error)
             }
@@ -95,7 +95,8 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Downloads the blob, unless its layer is stored and the registry confirms the requester's access to it.
+    /// Downloads the blob of a layer. Skips the download if the layer is already stored and the registry confirms that
+    /// the requester may read the blob.
     async fn fetch(&self, step: &Step, input: Input) -> Result<Input, PullError> {
         let (
             LayerSource::Registry { repository, blob: descriptor, .. },
@@ -159,7 +160,8 @@ impl Unpacking {
                 }
             };
             self.store.add_origin(&layer, origin);
-            // Release the blob so that it can be deleted now, usually before the kernel has written it to disk.
+            // The layer is unpacked, so delete the downloaded blob now. The kernel then usually never has to write the
+            // blob to disk. Drop this reference first, because `discard` keeps blobs that are in use.
             drop(blob);
             self.store.discard(&[origin], &[]);
             Ok(layer)
@@ -180,8 +182,8 @@ impl Unpacking {
         let expected = Expected { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
         let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
-            // The layer is already stored, but came from another source. Verify this source's blob without
-            // unpacking it, so that knowing a digest is not enough to get the layer.
+            // The layer is already stored, but came from another source. Check the digests of this source's blob
+            // without unpacking it. Otherwise a requester could obtain a private layer just by knowing its digest.
             return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
         }
         let lower = store.layer_paths(lower);

@@ -17,7 +17,8 @@ pub struct PullRequest {
     /// Content of a Docker configuration file from a task's secret. Its `auths` take precedence over the agent's file,
     /// and its credential helpers are ignored. It is never stored or logged.
     pub credentials: Option<Vec<u8>>,
-    /// The tenant that makes the request. Each owner may run a few pulls at a time, regardless of other owners.
+    /// The tenant that makes the request, such as a framework's principal. The limits on concurrent pulls and on the
+    /// memory of images apply to each tenant separately.
     pub owner: String,
     /// Receives the progress, at most ten times per second. An image from the cache reports nothing.
     pub progress: Option<watch::Sender<Progress>>,

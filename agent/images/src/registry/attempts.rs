@@ -8,7 +8,7 @@ use super::endpoint::Endpoint;
 use super::hosts::Capability;
 use super::{RegistryError, RegistryFault, Repository};
 
-/// Maximum number of retries in a row that receive no new data.
+/// Maximum number of consecutive retries of a request. The count starts again when an attempt receives new data.
 const RETRIES_MAX: u32 = 5;
 
 /// The attempts of one request. A *round* tries each mirror and then the registry. Another round follows if the

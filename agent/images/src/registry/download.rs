@@ -139,7 +139,7 @@ impl Download<'_, '_> {
                 if position > self.descriptor.size {
                     return Err(RegistryFault::WrongContent { path: blob_path(self.descriptor) });
                 }
-                // The receiver is gone only if writing failed.
+                // Sending fails only if the thread that writes the file has failed. Its error is returned below.
                 if sender.send(chunk).await.is_err() {
                     break;
                 }

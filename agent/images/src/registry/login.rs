@@ -91,7 +91,9 @@ impl Endpoint {
         Ok(session)
     }
 
-    /// A hostile registry could name a cloud's metadata service, which uses plain HTTP and hands out the machine's tokens.
+    /// Returns whether a token from the token service `service` may be sent on to the registry. The service must use
+    /// HTTPS or be trusted. Otherwise a hostile registry could name a cloud's metadata service, which uses plain HTTP,
+    /// and so obtain the machine's cloud tokens.
     fn may_forward_token(&self, service: &Url) -> bool {
         service.scheme() == "https" || self.trusts(service.host_str().unwrap_or_default())
     }

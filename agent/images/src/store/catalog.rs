@@ -49,7 +49,8 @@ pub struct ImageSummary {
 }
 
 impl ImageStore {
-    /// Returns the cached image, without any I/O, if it was pulled before with credentials that `access` may use.
+    /// Looks up an image in the cache, without any I/O. Finds the image only if it is public, or was pulled before with
+    /// the same task credentials as in `access`.
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
         let mut index = self.index();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
@@ -57,7 +58,8 @@ impl ImageStore {
         Some(Image::new(reference.clone(), entry.content.clone()))
     }
 
-    /// Leases a stored image for a request that has just received its manifest from the source.
+    /// Returns a stored image and protects it from garbage collection. Checks no credentials, so the caller must just
+    /// have fetched the image's manifest, which proves that the requester may read the image.
     pub(crate) fn content(&self, key: &ImageKey) -> Option<Arc<Content>> {
         Some(self.index().images.get(key)?.content.clone())
     }

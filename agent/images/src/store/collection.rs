@@ -39,7 +39,8 @@ impl ImageStore {
         }
     }
 
-    /// Collects garbage if writing `bytes` would use the headroom. Returns whether the bytes fit on the disk.
+    /// Runs garbage collection if writing `bytes` would leave less free space than the configured `disk_headroom`.
+    /// Returns whether the bytes fit on the disk.
     pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StoreError> {
         let mut space = self.space()?;
         if self.missing_bytes(space, bytes) > 0 {

@@ -23,12 +23,14 @@ pub(crate) struct Layer {
 }
 
 impl ImageStore {
-    /// Leases a stored layer. The caller must not show it to a requester who has not proved access to its content.
+    /// Returns a stored layer and protects it from garbage collection. Checks no permissions: before giving the layer
+    /// to a requester, the caller must verify that the requester can obtain the same content from its source.
     pub(crate) fn layer(&self, chain_id: Digest) -> Option<Arc<Layer>> {
         Some(self.index().layers.get(&chain_id)?.layer.clone())
     }
 
-    /// Leases a stored layer if `origin` is known to contain it.
+    /// Returns a stored layer and protects it from garbage collection, but only if the registry blob `origin` was
+    /// verified earlier to contain this layer.
     pub(crate) fn layer_from(&self, chain_id: Digest, origin: Origin) -> Option<Arc<Layer>> {
         let index = self.index();
         let entry = index.layers.get(&chain_id).filter(|entry| entry.origins.contains(&origin))?;

@@ -10,7 +10,8 @@ use super::StoreError;
 
 pub(crate) const LAYERS_DIR: &str = "layers";
 
-/// Space that pulls leave free for the agent's records and for running tasks, at most an eighth of the file system.
+/// Disk space that pulls leave free for the agent's records and for running tasks. On a small file system, pulls leave
+/// only an eighth of its size free.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_SHARE: u64 = 8;
 

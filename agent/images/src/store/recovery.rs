@@ -21,7 +21,8 @@ use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// Number of the layer directory that the caller of this crate manages. The store never uses or deletes it.
+/// Number of a layer directory, `layers/0`, that is reserved for the containerizer's own layer. The store never uses or
+/// deletes that directory.
 const RESERVED_LAYER: u64 = 0;
 
 /// Mode of the store's directory. Layers contain setuid programs and private data, so only root may access them.
@@ -170,8 +171,8 @@ impl Recovery<'_> {
     }
 }
 
-/// Returns `None` only if `path` is known to be missing. An I/O error counts as "exists", so that a failing disk
-/// does not cause records to be deleted.
+/// Returns `Some` if `path` exists. An I/O error counts as "exists", so that a failing disk does not cause records to
+/// be deleted.
 fn require(path: &Path) -> Option<()> {
     path.try_exists().unwrap_or(true).then_some(())
 }

@@ -27,7 +27,8 @@ const LEFTOVER_THRESHOLD: usize = 50_000;
 const IMAGES_MAX: usize = 1_000;
 const FILES_MAX: usize = 50_000;
 
-/// Memory that unused images may take. A thousand typical images need less than a quarter of it.
+/// Maximum total memory of the unused images in the index. A thousand typical images need less than a quarter of this
+/// limit.
 const UNUSED_BYTES_MAX: usize = 64 << 20;
 
 enum Candidate {
@@ -72,8 +73,8 @@ impl Removal<'_> {
         layers.into_iter().for_each(|chain_id| self.layer(chain_id));
     }
 
-    /// Removes unused images while they take too much memory. The largest go first, so that inflated images do not displace the
-    /// images of other owners.
+    /// Removes unused images until their total memory is within [`UNUSED_BYTES_MAX`]. The largest images go first, so
+    /// that one tenant cannot evict other tenants' images by pulling images with huge configurations.
     pub(super) fn largest_in_memory(&mut self) {
         let unused = self
             .index
@@ -182,9 +183,9 @@ impl Removal<'_> {
     }
 }
 
-/// Deletes layer directories. Renames them and syncs the renames first, so that a record that survives a crash
-/// never refers to a half-deleted layer. Syncing the deletion of the records instead could block forever on a full
-/// disk.
+/// Deletes layer directories. Renames the directories and syncs the renames before deleting any content. A layer's
+/// record may survive a crash, and must then not point to a half-deleted directory. The alternative is to sync the
+/// deletion of the records first, but that could block forever on a full disk.
 fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
     if layers.is_empty() {
         return Ok(());

@@ -1,19 +1,20 @@
 //! Frees disk space for a pull while its data arrives.
 //!
-//! The sizes in manifests and tar headers are claims of an untrusted registry. If they decided, a pull of a few bytes could
-//! evict the images of all other frameworks.
+//! Space is freed only for bytes that have really arrived, because an untrusted registry can declare any size in
+//! manifests and tar headers. Otherwise a pull of a few bytes could evict the images of all other frameworks.
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
 use super::ImageStore;
 
-/// Bytes that may be written between two looks at the free space.
+/// Number of bytes that may be written between two checks of the free disk space.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// Keeps the disk's headroom free during one download, or while one layer is unpacked.
+/// Checks the free disk space during one download, or while one layer is unpacked. Runs garbage collection when the
+/// free space falls below the configured `disk_headroom`.
 pub(crate) struct SpaceGuard<'a> {
     store: &'a ImageStore,
-    /// Bytes that may be written before the next look at the free space.
+    /// Number of bytes that may be written before the free disk space is checked again.
     granted_bytes: u64,
 }
 
@@ -21,7 +22,7 @@ pub(crate) struct SpaceGuard<'a> {
 pub(crate) struct GuardedArchive<'a> {
     guard: SpaceGuard<'a>,
     archive: &'a mut dyn BufRead,
-    /// Bytes that were consumed since the last call of the guard.
+    /// Number of bytes read from `archive` that have not been passed to `SpaceGuard::take` yet.
     consumed_bytes: u64,
 }
 

@@ -69,7 +69,8 @@ impl Attributes {
                 // Ignore a file system that lacks extended attributes, as Docker does, so that the image stays
                 // usable.
                 Ok(()) | Err(Errno::NOTSUP) => {}
-                // ext4 also gives this error for attributes that exceed one block. Only a full disk may evict images.
+                // ext4 also returns ENOSPC if a file's attributes exceed one block. Report a different error in that
+                // case, because ENOSPC would make the pull evict other images although the disk has space.
                 Err(Errno::NOSPC) if fstatvfs(&file)?.f_bavail > 0 => return Err(Errno::TOOBIG),
                 Err(errno) => return Err(errno),
             }

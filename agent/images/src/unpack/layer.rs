@@ -25,7 +25,8 @@ use super::whiteouts::{Marker, WHITEOUT_DEVICE, is_whiteout};
 /// The unit in which file systems allocate space.
 const BLOCK_BYTES: u64 = 4096;
 
-/// File size from which writeback starts immediately, so that the sync after the last layer has little left to do.
+/// For files of at least this size, the unpacker starts writeback to disk immediately. That shortens the sync at the
+/// end of the pull.
 const EARLY_WRITEBACK_BYTES: u64 = 256 << 10;
 
 pub(super) struct LayerWriter<'a> {
@@ -230,7 +231,8 @@ impl<'a> LayerWriter<'a> {
         file_type: FileType,
         device: u64,
     ) -> Result<(), Fault> {
-        // Many base images contain /dev/null and the like, so devices are skipped rather than refused.
+        // Silently skip a device node that is not allowed. An error would reject the many base images that contain
+        // nodes such as /dev/null.
         let is_allowed = self.limits.allow_devices && device != WHITEOUT_DEVICE;
         if file_type != FileType::Fifo && !is_allowed {
             return Ok(());

@@ -46,7 +46,7 @@ impl Overrides {
             return self.sparse.set(key, value);
         }
         match key {
-            // An empty value keeps the field of the main header.
+            // Ignore a PAX record with an empty value, so that the field of the ordinary tar header applies.
             _ if value.is_empty() => {}
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.link = Some(value.to_vec()),

@@ -243,7 +243,8 @@ fn stored_size(header: &Header) -> Result<u64, UnpackError> {
     number(&header.as_old().size, header.entry_size())
 }
 
-/// Returns the parsed `value` of a header field. Some tools leave a field blank instead of writing zero.
+/// Returns `value`, the result of parsing the numeric header field `field`. Treats a blank field as zero, because some
+/// tools leave a field blank instead of writing zero.
 fn number<T: Default>(field: &[u8], value: io::Result<T>) -> Result<T, UnpackError> {
     let is_blank = || field.iter().all(|byte| matches!(byte, 0 | b' '));
     value.or_else(|_| if is_blank() { Ok(T::default()) } else { Err(BAD_NUMBER) })

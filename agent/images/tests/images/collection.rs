@@ -143,7 +143,8 @@ async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
     agent.images.hold("container", &[used]).unwrap();
     agent.images.release("container");
 
-    // Opening the records again frees the space that was allocated for their log.
+    // Reopen the store before measuring the free space. Reopening frees the space that RocksDB preallocated for its
+    // write-ahead log.
     agent.restart();
     agent.images.list().unwrap();
     let space = rustix::fs::statvfs(disk.path()).unwrap();
@@ -214,7 +215,8 @@ async fn sizes_that_an_image_only_claims_evict_nothing() {
     }
 }
 
-/// Regression test: a thousand names of one inflated image took 800 MB of the agent's memory.
+/// Regression test: an image with a huge configuration and huge user files, pulled under a thousand names, took 800 MB
+/// of the agent's memory.
 #[tokio::test]
 async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let agent = Agent::new();

@@ -44,12 +44,12 @@ async fn generated_images_equal_the_result_of_umoci() {
 /// Generates layers that are valid on top of each other. Parent directories of lower layers are omitted.
 struct Generator {
     random: Random,
-    /// The merged tree so far.
+    /// The file tree that results from all layers generated so far.
     tree: BTreeMap<PathBuf, EntryType>,
     /// The paths that the current layer wrote or linked to, and their parents.
     written: BTreeSet<PathBuf>,
-    /// Lower paths that the current layer refers to: targets of hard links, and directories with a whiteout. Tools
-    /// disagree about a layer that also hides such a path.
+    /// Paths in lower layers that the current layer refers to: targets of hard links, and directories with a whiteout.
+    /// The current layer must not also hide these paths, because unpacking tools give different results in that case.
     referenced: Vec<PathBuf>,
 }
 
@@ -212,7 +212,8 @@ async fn debian_image_of_110_layers_equals_the_result_of_umoci() {
     assert!(compare(&agent, &image, &debian, "deep") > 110);
 }
 
-/// The machine has no packages of a second architecture, so that image has only architecture-independent files.
+/// The test machine has only amd64 packages, so the arm64 image is built from `base-files`, whose files do not depend
+/// on the architecture.
 #[tokio::test]
 async fn both_architectures_of_a_debian_index_equal_the_result_of_umoci() {
     let agent = Agent::new();

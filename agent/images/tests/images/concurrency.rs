@@ -1,4 +1,4 @@
-//! Shared pulls, the limit on pulls per owner, and progress reports. Concurrent pulls must not hang (bug 3 in
+//! Tests of shared pulls, the limit on pulls per tenant, and progress reports. Concurrent pulls must not hang (bug 3 in
 //! `main.rs`).
 
 use futures::FutureExt;
@@ -79,8 +79,8 @@ async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
     let greedy = join_all(stalled.iter().map(|name| of("greedy", name)));
     let modest = async {
         until(|| registry.gets("stalled") == 4).await;
-        // The greedy owner asks for the same image first, but cannot start the pull, because all its permits are in
-        // use.
+        // The tenant "greedy" asks for the image first, but cannot start the pull, because it has reached its limit of
+        // concurrent pulls. The request of "modest" must start the pull for both.
         let (first, second) = tokio::join!(biased; of("greedy", &wanted), of("modest", &wanted));
         first.and(second).unwrap();
     };

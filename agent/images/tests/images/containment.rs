@@ -72,7 +72,7 @@ impl Host {
         }
     }
 
-    /// Describes everything but `target`, including link counts and the times of the last change.
+    /// Returns a description of every file outside the directory `target`, including its link count and ctime.
     fn state(&self, target: &Path) -> Vec<String> {
         let root = self.0.path();
         let files = snapshot(root).into_iter().map(|(path, text)| (root.join(path), text));

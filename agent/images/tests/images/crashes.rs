@@ -61,7 +61,8 @@ async fn act_as_child() {
     process::exit(0);
 }
 
-/// Kills a child at each step, calls `after_kill`, and checks the store. Returns how often the lease was recovered.
+/// Runs a child process repeatedly and kills it one step later each time. After each kill, calls `after_kill` and
+/// checks the store. Returns the number of runs in which the child's persistent lease survived the kill.
 async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let registry = Registry::start();
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));

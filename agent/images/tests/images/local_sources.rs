@@ -1,4 +1,5 @@
-//! Layouts and archives on the agent, and the documents of an image.
+//! Tests of pulls from OCI layouts and archives on the agent's file system, and of parsing manifests and image
+//! configurations.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

@@ -15,7 +15,7 @@ use crate::support::image::{Compression, TestImage};
 use crate::support::registry::{Registry, challenge, only_for_alice};
 use crate::support::{Agent, assert_fails, docker_config, forced, run};
 
-/// A second loopback address, which counts as a foreign host.
+/// A second loopback address. The tests use it for a host that is not the registry.
 const FOREIGN: &str = "127.0.0.2";
 
 fn sample() -> TestImage {

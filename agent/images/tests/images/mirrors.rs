@@ -1,4 +1,4 @@
-//! The settings in `hosts.toml`.
+//! Tests of registry mirrors and the other settings in `hosts.toml`.
 
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};

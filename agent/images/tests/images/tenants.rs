@@ -39,14 +39,14 @@ impl Scene {
         self.agent.send(PullRequest { credentials, ..request(&self.reference) }).await
     }
 
-    /// Returns the private image's manifest and configuration, without its layers.
+    /// Returns a copy of the private image that has the manifest and the configuration, but no layer blobs.
     fn claim(&self) -> TestImage {
         let mut claim = self.private.clone();
         claim.blobs.retain(|digest, _| (0..2).all(|n| *digest != self.private.layer_digest(n)));
         claim
     }
 
-    /// Returns an image with the private image's diff IDs and other layers.
+    /// Returns a forged image: it declares the diff IDs of the private image, but its layers have different content.
     fn forgery(&self) -> TestImage {
         TestImage::of_files(&[("key", b"forged"), ("more", b"")])
             .configure(|config| config["rootfs"] = self.private.config["rootfs"].clone())

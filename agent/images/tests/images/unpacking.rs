@@ -1,4 +1,4 @@
-//! The rules of the unpacker.
+//! Tests of how the unpacker turns archive entries into the files of a layer.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};

@@ -120,7 +120,8 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     let synced = log_length(dir.path());
     (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
     let unsynced = log_length(dir.path()) - synced;
-    // Each batch is larger than the 16 bytes between two cuts, so every number of surviving batches is tested.
+    // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible number of surviving
+    // batches is tested.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
     let mut found = Vec::from_iter(cuts.map(|lost| without_power(dir.path(), lost)));
     found.dedup();

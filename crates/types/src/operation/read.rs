@@ -110,7 +110,8 @@ fn grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fa
     let Some(addition) = addition.iter().next().cloned() else {
         return Err(Fault::NotPositive { field, amount });
     };
-    // The addition matches the volume's disk if the two merge into one resource.
+    // Check that the added space is the same kind of disk as the volume, with the same reservations and source. If so,
+    // `insert` merges the two into one resource.
     let mut both = Resources::from(without_volume(&volume));
     both.insert(addition.clone());
     if both.iter().count() != 1 {

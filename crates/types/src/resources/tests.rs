@@ -220,8 +220,8 @@ fn a_million_operations_leave_no_drift() {
     assert_eq!(free, total);
 }
 
-/// Generates resources of every kind: reserved, allocated, counted or plain. Ports and set items
-/// come from `port`, so disjoint ranges give lists with disjoint ports and items.
+/// Generates resources of every kind: plain, reserved or allocated resources, volumes and mount disks. Port numbers and
+/// set items are drawn from `port`. Two calls with disjoint ranges therefore share no ports or items.
 fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources> {
     let one = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>()).prop_map(
         |(what, amount, port, reserved, allocated, revocable)| {

@@ -25,7 +25,8 @@ pub struct DockerRegistry {
 }
 
 impl DockerRegistry {
-    /// Starts a registry with the sections `auth` and `http.tls` of its configuration, which may be null.
+    /// Starts a registry. `auth` and `tls` become the sections `auth` and `http.tls` of its configuration file; either
+    /// may be null.
     pub async fn start(auth: Value, tls: Value) -> DockerRegistry {
         let directory = TempDir::new().unwrap();
         let (config_path, log) = (directory.path().join("config"), directory.path().join("log"));

@@ -16,7 +16,7 @@ pub struct Request {
     pub method: String,
     /// The path and the query.
     pub target: String,
-    /// Values by lowercase name.
+    /// Header values, by lowercase header name.
     pub headers: BTreeMap<String, String>,
     pub body: String,
 }

@@ -17,9 +17,9 @@ const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 #[derive(Clone, Copy)]
 pub enum Compression {
     None,
-    /// Two gzip members.
+    /// gzip, written as two concatenated members to test that the unpacker reads both.
     Gzip,
-    /// Two zstd frames.
+    /// zstd, written as two concatenated frames to test that the unpacker reads both.
     Zstd,
 }
 

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use super::run;
 
-/// Shuts ext4 down with `EXT4_IOC_SHUTDOWN`. The flag commits the journal but writes no file data, which is the state
-/// in which unsynced files exist and are empty.
+/// A Python script that simulates a power loss by shutting ext4 down with `EXT4_IOC_SHUTDOWN`. The flag 1 commits the
+/// journal but writes no file data, so unsynced files exist afterwards but are empty.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 1))";
 
@@ -52,7 +52,8 @@ impl Mount {
     pub fn lose_power(&self) {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(self.path()));
         run(Command::new("umount").arg("--lazy").arg(self.path()));
-        // Another mount namespace may keep the dead file system alive, and `mount` would reuse it for the same file.
+        // Replace the disk image with a copy. Another mount namespace may still hold the file system that was shut
+        // down, and mounting the same image file again would reuse that file system.
         let copy = self.disk().with_extension("copy");
         run(Command::new("cp").arg("--sparse=always").arg(self.disk()).arg(&copy));
         fs::rename(copy, self.disk()).unwrap();

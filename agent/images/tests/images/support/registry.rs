@@ -20,7 +20,7 @@ pub struct Registry {
 
 #[derive(Default)]
 struct State {
-    /// Bodies by path.
+    /// Response bodies, by URL path.
     content: BTreeMap<String, Vec<u8>>,
     filter: Option<Filter>,
 }
