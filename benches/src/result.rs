@@ -26,7 +26,8 @@ pub enum Goal {
     AtLeast(f64),
 }
 
-/// The result of the floor or rival that a figure is compared with.
+/// The reference result that Mezzo's result is compared with. It comes from a minimal implementation of the same work,
+/// or from a competing system.
 pub struct Baseline {
     pub value: f64,
     /// The median of the per-round ratios.

@@ -156,8 +156,8 @@ fn value(field: &FieldDescriptor) -> Value {
     if field.is_list() { Value::List(vec![value]) } else { value }
 }
 
-/// Fills in all fields of a storage message. Mesos' messages, which `vectors` covers, get only their required and short
-/// fields.
+/// Builds a sample message. A message of Mezzo's storage package gets all its fields. A message of Mesos' API, which
+/// `vectors` already tests, omits optional fields that nest messages more than one level deep.
 fn whole(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {

@@ -40,7 +40,8 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-/// Returns the number of tasks that fit in an offer. Resources of rejected tasks are offered again in small parts.
+/// Returns the number of tasks that fit in an offer. An offer may be small, because the resources of rejected tasks are
+/// offered again piece by piece.
 fn fitting(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let own = offer.resources.iter().filter(|resource| resource.name == name);
@@ -71,7 +72,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
     let mut launched = 0;
     let mut refused = BTreeSet::new();
     let attack = async {
-        // The tasks that the agent keeps use 100 MB; the rest must be rejected.
+        // The agent queues about 100 MB of tasks, which is fewer than 40 tasks. It must reject all the other tasks.
         while launched < LAUNCHES || refused.len() < LAUNCHES - 40 {
             match events.next().await.expect("the subscription should stay open") {
                 Event::Offers(offers) if launched < LAUNCHES => {

@@ -32,8 +32,8 @@ async fn task_survives_work_dir_faults() {
     ends_well(&mut probe, "runs").await;
 }
 
-/// A master with an empty directory starts a new cluster. It rejects the agent, which keeps its task until its own
-/// master returns.
+/// Restarts the master with an empty work directory, which creates a new cluster. That master rejects the agent. The
+/// agent must keep its task until the master of the original cluster returns.
 fn meets_another_cluster(cluster: &mut Cluster) {
     let (own, away) = (cluster.master_work_dir(), cluster.directory().join("away"));
     cluster.kill_master().expect("the master should be killed");
@@ -197,15 +197,16 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     ends_well(&mut probe, "runs").await;
 }
 
-/// The agent treats an exhausted quota like a full disk: it keeps responding, and restarts in the same process once
-/// there is space. Tasks launched in the meantime still reach a terminal state.
+/// The agent treats an exhausted disk quota like a full disk: it keeps responding. Once there is space, it restarts
+/// itself without changing its PID. Tasks launched in the meantime still reach a terminal state.
 #[tokio::test]
 async fn agent_recovers_from_exhausted_quota() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let disk =
         Disk::with_quota(&cluster.agent_work_dir(), 256, 128).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
-    // Restart the agent so that it gets a fixed port, which it keeps when it restarts in place.
+    // Start the agent twice. The first start picks a free port, and the second start passes that port as a flag. The
+    // agent therefore keeps its port when it later restarts itself.
     cluster.start_agent().expect("the agent should start");
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
@@ -231,7 +232,7 @@ async fn agent_recovers_from_exhausted_quota() {
         (cluster.wait("the quota to be used up", used_up), cluster)
     });
     let looked = tokio::select! {
-        // Keep launching until the task records exhaust the quota.
+        // Keep the framework launching tasks until the agent's records of those tasks exhaust the disk quota.
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };

@@ -119,7 +119,8 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     break_it(&disk);
     probe.launch(task("shows it").shell("true"));
     let status = tokio::select! {
-        // Keep the framework running until the launch makes the agent notice the failure.
+        // Keep the framework handling events, so that it sends the launch. The agent notices the broken disk when it
+        // stores that task.
         () = probe.until("nothing", |_| false) => unreachable!(),
         status = tokio::task::spawn_blocking(move || (cluster.agent_ended(), cluster)) => status,
     };

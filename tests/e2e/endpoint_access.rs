@@ -22,8 +22,8 @@ const EXECUTOR: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIs
 /// A marker contained in all data that a guest must not see.
 const MARK: &str = "marker";
 
-/// A master and an agent that authorize only `ops`. A task, a weight, a quota and a maintenance schedule carry the
-/// marker.
+/// A master and an agent whose ACLs authorize only the principal `ops`. A task, a weight, a quota and a maintenance
+/// schedule contain [`MARK`], so that the test can detect leaks.
 struct Fixture {
     masters: Masters,
     cluster: Cluster,
@@ -95,7 +95,8 @@ impl Fixture {
             "update_maintenance_schedule": { "schedule": schedule } });
         let planned = post("/api/v1", &planned);
         assert_eq!((planned.code, planned.body()), (200, String::new()));
-        // These frameworks are disconnected when they are torn down.
+        // Create frameworks for the teardown calls to remove. They disconnect right after subscribing, and their
+        // failover timeout keeps them registered.
         let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
         let subscribe =
             serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
@@ -176,7 +177,7 @@ impl Fixture {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        // The process may have exited when its framework was removed.
+        // The `mezzo run` process may have exited already, when its framework was removed.
         let _ = self.runner.kill();
         let _ = self.runner.wait();
     }
@@ -293,7 +294,8 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     orders
 }
 
-/// Returns requests for Mesos' legacy endpoints. They make only changes that the v1 calls, which run next, make too.
+/// Returns mutating requests for Mesos' legacy endpoints. They reuse the bodies of the v1 calls in `orders`, so they
+/// change nothing beyond what those calls change afterwards.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn old_orders(
     fixture: &Fixture,
@@ -303,7 +305,8 @@ fn old_orders(
         let found = orders.iter().find(|(kind, _)| *kind == of);
         found.expect("the call type should be listed").1[name].to_string()
     };
-    // Authorization is checked first; the request then fails because the agent is unknown.
+    // These forms name a nonexistent agent, so they change nothing. They still test authorization, which the master
+    // checks before it looks up the agent.
     let form = |of: Type, name: &str| format!("slaveId=nobody&{name}={}", part(of, name));
     vec![
         ("PUT", "/weights", part(Type::UpdateWeights, "weight_infos")),
@@ -327,7 +330,8 @@ fn framed(message: &impl Message) -> Vec<u8> {
     [&[0], &length[..], &bytes].concat()
 }
 
-/// Builds the master's table. Reads run first, because the mutating calls change their results.
+/// Calls each master endpoint and returns the rows of the access table in `docs/security.md`. Read-only calls run
+/// first, because the mutating calls would change their results.
 fn table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
@@ -431,7 +435,7 @@ fn table(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Builds the agent's table.
+/// Calls each agent endpoint and returns the rows of the access table in `docs/security.md`.
 fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
@@ -542,7 +546,7 @@ fn assert_documented(section: &str, table: &[String]) {
 #[test]
 fn endpoint_access_matches_documented_tables() {
     let fixture = Fixture::new();
-    // Test the agent first, because the master's calls shut it down.
+    // Test the agent's endpoints first, because some of the calls to the master shut the agent down.
     let of_agent = table_of_agent(&fixture);
     let table = table(&fixture);
     assert_documented("Access to master endpoints", &table);

@@ -63,7 +63,7 @@ async fn clients_find_new_leader_from_master_list() {
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
         lists(&cluster, &["ps"], "sleeper");
-        // The next leader does not know that task, but its agent does.
+        // A new leader does not know tasks that ended before the failover, but `mezzo logs` finds them on the agent.
         lists(&cluster, &["logs", "ended"], "kept");
         operator.agents().await.expect("the new leader should list the agents");
         masters.start(leader, &founder(&list)).expect("the master should restart");

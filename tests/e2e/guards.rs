@@ -199,7 +199,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     probe.until_running("stays").await;
     assert_eq!(cluster.accounted(), 1);
 
-    // The directory is not empty, so the agent does not mount a bpffs on it.
+    // Make eBPF unavailable: this directory is not a bpffs, and the agent mounts a bpffs only on an empty directory.
     let bpffs = format!("--bpffs={}", cluster.directory().display());
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.kill_agent().expect("the agent should be killed");
@@ -225,7 +225,8 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
         cluster.start_agent().expect("the agent should restart");
     }
 
-    // With `--ebpf=off`, running tasks keep their restrictions. The earlier programs are removed once no task runs.
+    // After a restart with `--ebpf=off`, running tasks keep their restrictions. The eBPF programs that the previous
+    // agent process loaded are removed only once no task runs.
     cluster
         .wait("accounts", |cluster| (cluster.accounted() == 1).then_some(()))
         .expect("the wait should succeed");

@@ -233,7 +233,7 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next(), "0");
-    // The client connects if that user is configured as the master's user.
+    // The client connects if it is told that `nobody`, who runs the listener, is the master's user.
     let said = ask("nobody");
     assert!(!said.contains("runs as user") && next() != "0", "{said}");
 }
@@ -273,7 +273,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     probe.launch(task("t").shell("exec sleep 1000"));
     probe.until_running("t").await;
 
-    // A master restored from a backup leads with a higher term.
+    // Use a master restored from a backup as the impostor, because it leads with a higher term than the real master.
     let backup = cluster.directory().join("backup").display().to_string();
     let (right, aside) = (cluster.master_work_dir(), cluster.directory().join("right"));
     assert!(cluster.mezzo(&["log", "backup", &backup]).expect("mezzo should run").status.success());
@@ -342,8 +342,8 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
         assert_eq!(text(&output.expect("Python should run")).trim(), ["EADDRINUSE"; 8].join("\n"));
     };
-    // The agent's port stays reserved while the agent is down. The second round checks this for an agent that was itself
-    // started on a reserved port.
+    // No other process may bind the agent's port, even while the agent is down. The second iteration repeats the check
+    // for a restarted agent, which took over the port from its predecessor.
     for _ in 0..2 {
         // Reading the output leaves connections in TIME_WAIT, for which the kernel applies different rules to `bind`.
         let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("mezzo should run");

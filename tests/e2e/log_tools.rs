@@ -47,7 +47,8 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     set_weight(&masters, 0, 2.5);
     let survivor = masters.leader().expect("a master should be leader");
     let other = (survivor + 1) % 3;
-    // The master must have stored its group id, or it could not be recognised as a member of the old group.
+    // Retry until the master `other` has stored the id of its raft group. Without that id, it could not later be
+    // recognised as a member of the group from before the recovery.
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
         masters.end(other, SIGKILL).expect("the master should exit");
@@ -124,7 +125,7 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         .expect("the master should refuse to start");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
-    // A repair is refused, because the other masters have all the data, which is more than a repair could recover.
+    // `mezzo master repair` must refuse to run. A repair may lose data, while the other masters have a complete copy.
     for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = tool(&masters, ill, line);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
@@ -172,7 +173,8 @@ fn rejects_duplicate_node_identity() {
     masters.end(3, SIGKILL).expect("the master should exit");
     until_following(&mut masters, twin);
 
-    // A master that starts empty with its old node id has forgotten its votes.
+    // A master that restarts with an empty disk but its old node id has forgotten its raft votes, so it could vote
+    // twice in a term. The loss must be detected.
     masters.end(twin, SIGKILL).expect("the master should exit");
     masters.lose_disk(twin).expect("the work directory should be deleted");
     masters.start(twin, &founding).expect("the master should start without data");

@@ -199,7 +199,7 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     done(&cluster, &set(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
-    // The newer call overrides the older call, then expires.
+    // A second call replaces the one-hour level with a level that expires after 1 ms. The level then returns to 0.
     done(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;
     cluster

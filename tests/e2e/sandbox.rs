@@ -128,7 +128,8 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
-    // The task waits for `mezzo logs -f` after each write, so rotation only deletes output that was already read.
+    // Before each write, the task waits for a file that the test creates once `mezzo logs -f` has caught up. Log
+    // rotation therefore only deletes output that was already read.
     let script = format!(
         "for i in 1 2 3 4 5; do while [ ! -e {go}.$i ]; do sleep 0.02; done; \
          head -c 60000 /dev/zero | tr '\\0' a; done; \

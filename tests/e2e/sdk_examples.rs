@@ -46,7 +46,8 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
             .spawn()
             .expect("the process should start")
     };
-    // Returns the task of the service's first update, and its stdout. The service exits if stdout is closed.
+    // Reads the first status update that the example framework prints. Returns the task id and the stdout reader. The
+    // caller must keep the reader, because the framework exits if its stdout is closed.
     let hears_of = |service: &mut Child| {
         let mut output = BufReader::new(service.stdout.take().expect("the output should be piped"));
         let mut line = String::new();

@@ -52,7 +52,7 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
         (health, cluster.master_metric("master/slaves_active"), cluster, address)
     });
     let looked = tokio::select! {
-        // Keep the framework running; its calls wait for the disk.
+        // Keep the framework handling events and sending calls while the disk is stuck.
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };

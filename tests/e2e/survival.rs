@@ -20,7 +20,7 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("the agent should be killed");
-    // The task called "ends" exits while only its init and the launcher are running.
+    // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the launcher see the exit.
     std::fs::write(&end, "").expect("the write should succeed");
     let ended = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
@@ -105,7 +105,8 @@ fn agent_leaving_right_after_join_removes_cgroups() {
 #[test]
 fn tasks_are_killed_before_daemons_when_memory_runs_out() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    // Find the achievable score: without CAP_SYS_RESOURCE, even root cannot lower it.
+    // Find the `oom_score_adj` that the daemons can get on this machine. They ask for -900, but without
+    // `CAP_SYS_RESOURCE` even root cannot lower the value.
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "echo -900 > /proc/self/oom_score_adj; cat /proc/self/oom_score_adj"]);
     let spared = shell.output().expect("the command should run").stdout;

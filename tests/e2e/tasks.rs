@@ -44,7 +44,8 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
-        // PID namespace numbers are reused, but cgroup and sandbox names are not.
+        // Identify the container by its cgroup and sandbox. Its PID namespace would not do, because the kernel reuses
+        // namespace numbers.
         worlds.insert((lines[4].clone(), lines[5].clone()));
         let host = std::fs::read_link("/proc/self/ns/pid").expect("the link should be readable");
         assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");

@@ -127,7 +127,8 @@ async fn ebpf_counters_are_exact() {
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_packets")], 1000, "{figures}");
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{figures}");
         let tcp = figures[format!("net_ipv4_tcp_{direction}_bytes")].as_u64();
-        // The task owns both ends, so it counts the data once and the headers of both directions.
+        // The task owns both ends of the TCP connection. Each direction therefore counts the 1 MiB of data once, plus
+        // the headers of data packets and acknowledgements.
         assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{figures}");
     }
     let off = figures["features_off"].to_string();

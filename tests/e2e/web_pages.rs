@@ -140,7 +140,8 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     (browser, serde_json::from_str(&report).expect("the JSON should parse"))
 }
 
-/// Subscribes the framework that the page tries to tear down, with offers suppressed. Returns its stream and its id.
+/// Subscribes the framework that the attack page tries to tear down. The framework suppresses offers. Returns its event
+/// stream and its id.
 fn victim(cluster: &Cluster) -> (Answer, String) {
     let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": {
         "framework_info": { "user": "root", "name": "victim", "roles": ["*"],
@@ -192,7 +193,8 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     );
     drop(browser);
 
-    // Control case: the same page succeeds under an allowed host name, so the host check is what stopped it.
+    // Control case: the same attack page succeeds under an allowed host name. This shows that the check of the `Host`
+    // header stopped the attack above.
     drop(stream);
     let (browser, report) = visit(&cluster, "localhost", "none");
     assert_eq!(

@@ -14,12 +14,14 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Number of inputs from the fixed seed, and time budget for the fresh seed, per target.
+/// Number of inputs per fuzz target that are generated from a constant random seed. After those, each target runs for
+/// `FRESH` on inputs from a seed that differs in every run.
 const FIXED: usize = 2_000;
 const FRESH: Duration = Duration::from_secs(3);
 
-/// Memory limit for one input of up to 64 KiB. A decoded message may be a thousand times its encoded size, because an
-/// empty list element takes two bytes. A target holds up to four messages.
+/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_ALWAYS`. A decoded message may be a
+/// thousand times its encoded size, because an empty list element is encoded in two bytes. A target holds up to four
+/// decoded messages at once.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
 

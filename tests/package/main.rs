@@ -136,7 +136,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Run tasks.
     let hello = machine.succeed(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
     assert_eq!(hello, "hello");
-    // The agent trusts a master that runs as this user, so tasks must not run as this user.
+    // The agent trusts a master that runs as the user `mezzo`, so tasks must not be allowed to run as that user.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
     assert!(!machine.run(&run).expect("nsenter should run").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
@@ -158,7 +158,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
             "the task's cgroup should be outside the systemd unit: {unified}"
         );
     }
-    // The score is -900 if the host allows systemd to set it. The task must not inherit it.
+    // The agent's `oom_score_adj` is -900 if the host allows systemd to set it. The launcher must inherit that value,
+    // but the task must not.
     let agent = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
     assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");

@@ -75,10 +75,12 @@ impl Cluster {
         self.maker("mezzo-launcher")
     }
 
-    /// Finds the launcher or its zygote by process name.
+    /// Returns the PID of the process named `called` in the launcher's cgroup. That is either the launcher or the
+    /// zygote, the process that forks containers.
     fn maker(&self, called: &str) -> Option<i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
-        // A newly forked container still has its parent's name, but it is younger and in its own PID namespace.
+        // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
+        // nested PID namespace and take the oldest match.
         let named = groups
             .flat_map(|group| processes(&group))
             .filter(|pid| name(*pid).as_deref() == Some(called) && !is_contained(*pid));
@@ -147,7 +149,7 @@ impl Cluster {
         strays
     }
 
-    /// Returns the sandbox directory of each run that the agent still keeps.
+    /// Returns the directories of all sandboxes that the agent has not yet removed.
     pub fn sandboxes(&self) -> Vec<PathBuf> {
         let mut found = Vec::new();
         collect_runs(&self.agent_work_dir(), &mut found);

@@ -65,7 +65,7 @@ impl Throttle {
     /// Sets the speed, which also applies to writes that are already queued.
     pub fn set(&self, speed: Speed) -> Result<()> {
         let device = &self.device;
-        // Optional limits on writes and on bytes per second.
+        // The limits in write operations per second and in bytes per second. `None` means unlimited.
         let (writes, bytes) = match speed {
             Speed::Slow => (Some(1), None),
             Speed::Stuck => (None, Some(1)),

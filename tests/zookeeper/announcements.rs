@@ -1,4 +1,4 @@
-//! Master announcements on a single ZooKeeper server.
+//! Tests how masters register themselves as znodes, using a single ZooKeeper server.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn raft_leader_is_always_listed_first() {
     until(boards[0].status(), "master 1 is listed", is_order(&[1])).await;
     boards[1].follow();
     until(boards[0].status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
-    // The leader announces itself last, but is still listed first.
+    // The leader creates its znode last, but must still come first in the list of masters.
     boards[2].lead();
     for board in &boards {
         until(board.status(), "master 3 is listed first", leads(3, 3)).await;
@@ -57,7 +57,7 @@ async fn hung_leader_loses_its_node() {
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
-    // The session expires only after the session timeout.
+    // Stop the traffic without closing the connection. ZooKeeper removes the znode once the session times out.
     valve.set(Flow::Stopped);
     until(other.status(), "the hung master's node is removed", is_order(&[2])).await;
     let lost = until(hanging.status(), "the hung master notices the lost session", |status| {
@@ -65,7 +65,7 @@ async fn hung_leader_loses_its_node() {
     })
     .await;
     assert!(lost.problem.is_some());
-    // No other master became leader, so this master is listed first again.
+    // Resume the traffic. No other master became leader in the meantime, so master 1 is listed first again.
     valve.set(Flow::Open);
     until(other.status(), "master 1 is listed first again", leads(1, 2)).await;
     until(hanging.status(), "master 1 no longer reports a problem", |status| {

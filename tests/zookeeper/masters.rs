@@ -176,7 +176,8 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
 
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
-    // The nodes of the expired sessions remain for a while and look like new nodes.
+    // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired sessions remain for a
+    // while, and could be mistaken for new znodes.
     until_all_say(&mut masters, "the master is announced again");
     order_behind(masters.address(before.0), &url).await;
 }

@@ -29,7 +29,7 @@ impl Valve {
             while let Ok((client, _)) = listener.accept().await {
                 let mut seen = seen.clone();
                 tokio::spawn(async move {
-                    // New connections are held too.
+                    // While the proxy is paused, wait before connecting a new client to the server.
                     if seen.wait_for(|flow| *flow == Flow::Open).await.is_err() {
                         return;
                     }

@@ -23,7 +23,8 @@ const TARGET: &str = "bpfel-unknown-none";
 
 /// Compiler flags other than paths. They are part of the source digest.
 const FLAGS: &[&str] = &[
-    // Use the same architecture on every host. It only affects register access, and the programs read no registers.
+    // Set a fixed target architecture, so that every host builds the same object. The setting only affects access to
+    // CPU registers, which the eBPF programs do not read.
     "--cfg=bpf_target_arch=\"x86_64\"",
     "-Cdebuginfo=2",
     "-Clink-arg=--btf",

@@ -4,7 +4,8 @@ use anyhow::Result;
 
 use crate::{cargo, chaos, host};
 
-/// Packages to build for `--release`. The harness package enables the fault points.
+/// Packages to build for `--release`. Including `mezzo-tests-kills` turns on the cargo feature that compiles the fault
+/// points into the daemons.
 const RELEASED: &[&str] = &["mezzo-tests-kills", "mezzo", "mezzo-agent-launcher"];
 
 /// Flags of `cargo xtask kills`.
@@ -24,8 +25,8 @@ pub struct Options {
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
-    // The harness package must be part of the build, because it enables the fault points. The workspace build is shared
-    // with `cargo xtask test`.
+    // Both builds include `mezzo-tests-kills`, which turns on the cargo feature for fault points in the daemons. The
+    // development build covers the whole workspace, so that it reuses the build of `cargo xtask test`.
     let binaries = if options.release {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
         build.args(RELEASED.iter().flat_map(|package| ["--package", package]));

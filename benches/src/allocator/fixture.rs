@@ -68,7 +68,7 @@ impl Fixture {
         }
     }
 
-    /// Runs one allocation without advancing the clock.
+    /// Calls the allocator once, without advancing the virtual clock. Returns the offers and the time spent.
     pub fn cycle_now(&mut self) -> (Vec<Allocation>, Duration) {
         let begin = Instant::now();
         let offers = self.allocator.allocate(self.now);

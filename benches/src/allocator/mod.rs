@@ -1,7 +1,7 @@
 //! `allocator`: measures the allocator alone, on one thread, with thousands of agents.
 //!
-//! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes quote its
-//! published times, which were measured on other hardware. The floor is plain progressive filling,
+//! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes of the results quote Mesos'
+//! published times, which were measured on other hardware. The baseline, in `floor`, is a minimal DRF allocator that is
 //! measured in the same round.
 
 mod fixture;

@@ -39,7 +39,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut rows = Vec::new();
     for (name, pause, goal, how) in [
         ("api/pollers", CALM, Some(Goal::AtMost(1.05)), "each polling once a second"),
-        // This measurement has no goal: unthrottled pollers compete with launches for CPU, however cheap a response is.
+        // This measurement has no target value. Clients that poll without a pause compete with launches for CPU,
+        // however cheap a response is.
         ("api/pollers-eager", Duration::ZERO, None, "each polling without a pause"),
     ] {
         eprintln!("  {} pollers, {how}", size.pollers);

@@ -38,7 +38,7 @@ const ACLS: &str = r#"{
     "view_roles": [{"principals": {"values": ["bench"]}, "roles": {"type": "ANY"}}]
 }"#;
 
-/// One of the two masters, with its client identity and load.
+/// One of the two compared masters (open or secured), with the credentials and the load generator for that master.
 struct Side {
     fixture: Fixture,
     identity: Identity,

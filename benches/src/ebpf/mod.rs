@@ -119,7 +119,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     work.nanoseconds(REQUESTS)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
-        // Alternate the order, which matters on a busy machine.
+        // Alternate which run goes first, with or without eBPF, so that changing machine load affects both alike.
         let measure = |work: &mut Work, with: &mut Vec<f64>| -> Result<()> {
             let accounting = open(fixture, true)?;
             with.push(work.nanoseconds(REQUESTS)?);

@@ -70,7 +70,7 @@ struct Fixture {
 
 /// Recovery times, measured from the moment the leader was killed.
 struct Gap {
-    /// Time until a write issued at that moment succeeded.
+    /// Time from the leader's failure until the first write succeeded.
     commit: Duration,
     /// Time until a previously connected framework received an offer.
     offer: Duration,
@@ -89,7 +89,8 @@ impl Fixture {
         let mut tenants = Tenants::subscribe(&list, size.frameworks).await?;
         let (agents, tasks) = (size.agents, size.tasks_per_agent);
         eprintln!("  {agents} agents with {tasks} tasks each");
-        // The probe's reservation is never used, so it can always be offered to the probe.
+        // Reserve resources on each agent for the probe, the framework that times its first offer after a failover. The
+        // probe launches no tasks, so even a full cluster has something to offer it.
         let resources = format!("cpus:{tasks};mem:{tasks};cpus({ROLE}):1;mem({ROLE}):32");
         let crowd = SimulatorOptions {
             agents,

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 
 use super::PROGRAM;
 
-/// Reads a count per line, runs the bundle `$1` that many times, and prints the number of
-/// successes. crun rejects hybrid cgroup setups, so the script unmounts v2 in its own mount
+/// Shell script that reads one count per line from stdin, runs the OCI bundle `$1` that many times, and prints the
+/// number of successes. crun rejects a mix of cgroup v1 and v2, so the script unmounts cgroup v2 in its own mount
 /// namespace.
 const SCRIPT: &str = r#"
 if mountpoint -q /sys/fs/cgroup/unified; then umount /sys/fs/cgroup/unified; fi

@@ -40,7 +40,7 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// Starts the process of the floor `name`: `spawn` or `container`.
+    /// Starts the child process that runs the baseline `name`: `spawn` or `container`.
     ///
     /// # Errors
     /// When the process cannot be started.
@@ -55,10 +55,10 @@ impl Floor {
         Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }
 
-    /// Runs `count` rounds sequentially.
+    /// Runs the baseline `count` times in sequence, and returns the timings of each round.
     ///
     /// # Errors
-    /// A round failed. The floor prints the reason to stderr.
+    /// A round failed. The child process prints the reason to stderr.
     pub fn rounds(&mut self, count: usize) -> Result<Vec<Round>> {
         let commands = self.commands.as_mut().context("the baseline has ended")?;
         writeln!(commands, "{count}").context("cannot write to the baseline")?;
@@ -84,7 +84,7 @@ impl Drop for Floor {
     }
 }
 
-/// The floor's main loop: reads round counts from stdin, and prints one line per round.
+/// The main loop of the baseline's child process: reads round counts from stdin, and prints one line per round.
 ///
 /// # Errors
 /// The name is unknown, or a round fails.

@@ -2,7 +2,7 @@
 //!
 //! - `driver`: the framework that drives these benchmarks.
 //! - `start`: startup time of the daemons.
-//! - `rate`: completed tasks per second, compared with the floors and crun.
+//! - `rate`: completed tasks per second, compared with crun and with minimal launch implementations.
 //! - `cost`: CPU time, system calls, context switches and bytes per task.
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
 //! - `exec`: the agent's time from launch request to exec.

@@ -1,4 +1,4 @@
-//! Measures completed tasks per second, compared with the floors and crun.
+//! Measures completed tasks per second, compared with crun and with the minimal launch implementations in `floor`.
 
 use anyhow::Result;
 

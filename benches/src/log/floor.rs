@@ -17,7 +17,7 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// Compiles and starts the floor, with its files in `dir` and records of `bytes` bytes.
+    /// Compiles and starts the baseline program `floor.c`. It writes records of `bytes` bytes to files in `dir`.
     ///
     /// # Errors
     /// There is no C compiler, or the program does not start.
@@ -39,7 +39,7 @@ impl Floor {
     /// Appends `count` records to one file, and syncs after each record.
     ///
     /// # Errors
-    /// The floor failed. It prints the reason to stderr.
+    /// The baseline program failed. It prints the reason to stderr.
     pub fn raw(&mut self, count: usize) -> Result<Vec<Duration>> {
         self.order("raw", count)
     }

@@ -1,7 +1,7 @@
 //! `log`: measures the commit latency and throughput of the replicated log.
 //!
 //! Each node is a process with its own store. All nodes share one disk and communicate over
-//! loopback. The floors, written in C, only append to files and sync them; their logs cannot be
+//! loopback. The baselines, written in C, only append to files and sync them; their logs cannot be
 //! read back.
 //!
 //! - `floor`: one file, or a majority of three files.
@@ -29,8 +29,8 @@ use crate::result::{Baseline, Goal, Measurement, Times, median};
 
 /// Size of an entry.
 const BYTES: usize = 256;
-/// Number of commands in flight. They are either separate entries, or batched into two entries as
-/// in a master, which syncs one entry while it fills the next.
+/// Number of uncommitted commands in the throughput measurement. One variant sends each command as its own log entry.
+/// The other variant batches them into two entries, like a master, which syncs one entry while it fills the next.
 const WINDOW: usize = 1024;
 const GATHERED: usize = WINDOW / 2;
 
@@ -67,7 +67,7 @@ const QUICK: Size = Size {
 };
 
 /// # Errors
-/// When floors or nodes cannot be started, or fail.
+/// When baseline programs or log nodes cannot be started, or fail.
 pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     measure(if all.quick { &QUICK } else { &FULL }, report).context("bench `log` failed")
 }
@@ -165,7 +165,7 @@ fn many(
 ) -> Result<()> {
     let [mut raw, mut gathered, mut ours, mut ours_of_three] = [(); 4].map(|()| Vec::new());
     for burst in 0..=size.bursts {
-        // Let the previous burst's writes finish, so that they do not slow the floor.
+        // Let the previous round's disk writes finish, so that they do not slow down the baseline measurement.
         std::thread::sleep(REST);
         let took: Duration = floor.raw(200)?.into_iter().sum();
         let rates = [
@@ -199,7 +199,7 @@ fn many(
             ),
         });
     };
-    // Only the batched figure has a goal, because masters batch their commands.
+    // Only the measurement with many commands per entry has a target value, because masters batch their commands.
     let goal = Some(Goal::AtLeast(100.0));
     say("log/depth-1024-gathered", goal, &gathered, "a single node, 512 commands per entry");
     say("log/depth-1024", None, &ours, "a single node, one command per entry");

@@ -43,7 +43,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// The sizes for the docs. Three rounds let each system run first, second and third once.
+    /// The workload for the results in the docs. With three rounds, each of the three systems runs once in each
+    /// position.
     pub const FULL: Workload = Workload { rounds: 3, long_tasks: 25, short_tasks: 100 };
     pub const QUICK: Workload = Workload { rounds: 1, long_tasks: 5, short_tasks: 20 };
 }

@@ -42,8 +42,9 @@ impl Starved {
         Starved { pid, busy: busy.collect() }
     }
 
-    /// Restores the limit, then closes the connections. In the other order the daemon could accept a waiting client
-    /// with its last descriptor, and evict it at once.
+    /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. In the reverse
+    /// order, the daemon could accept a waiting client with its last descriptor, and then close that connection to free
+    /// a descriptor.
     fn feed(self) {
         let (soft, _) =
             getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
@@ -142,7 +143,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     starved.feed();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
-    // The postponed cleanup completes.
+    // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.
     let end = Instant::now() + Duration::from_secs(60);
     while !cluster.strays().is_empty() {
         assert!(Instant::now() < end, "the cleanup left these behind: {:#?}", cluster.strays());
@@ -150,7 +151,8 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     }
 }
 
-/// The master must reject these streams, or unauthenticated clients could hold connections and memory indefinitely.
+/// The master must reject long-lived gRPC streams, such as health watches, from unauthenticated clients. Otherwise
+/// those clients could hold connections and memory indefinitely.
 #[tokio::test]
 async fn rejects_unauthenticated_streams() {
     let keys = Keys::new();

@@ -97,7 +97,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             subscribe.len()
         )
         .expect("the request should be sent");
-        // Read only up to the framework id, which the calls need.
+        // Read the event stream only up to the framework id, which the later calls need. Then stop reading.
         let mut said = String::new();
         let mut buffer = [0; 1];
         while !said.contains("\"framework_id\":{\"value\":\"") || !said.ends_with("\"}") {
@@ -131,7 +131,8 @@ async fn disconnects_slow_event_reader_with_reason() {
             )
             .expect("the request should be sent");
             let answer = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
-            // The master has closed the stream and removed the framework, which has no failover timeout.
+            // A rejected call means that the master has disconnected the slow framework. The framework has no failover
+            // timeout, so the master has also removed it.
             if answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 400") {
                 refused = true;
                 break;

@@ -125,7 +125,8 @@ fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
     assert_failed(&read, "Permission denied");
 }
 
-/// The kernel charges queued signals, inotify instances and similar objects to the owner of a user namespace.
+/// Root must not own a container's user namespace. The kernel charges queued signals, inotify instances and similar
+/// objects to the namespace's owner, so a task could use up root's limits.
 #[test]
 fn user_namespace_does_not_belong_to_root() {
     let fixture = Fixture::start(&[]);

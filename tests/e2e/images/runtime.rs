@@ -37,7 +37,8 @@ fn image_provides_defaults_for_unset_task_fields() {
     assert_eq!(id(&[]), "0 0");
     assert_eq!(id(&["--user", "77:88", "--docker-option", "group-add=audio"]), "77 88 29");
     fixture.assert_refused(&["--user", "stranger"], "stranger");
-    // This user id, added to the container's id offset, would overflow to the id of the host's root.
+    // Container user ids map to host user ids by adding an offset. For this id the sum would wrap around to 0, the
+    // host's root.
     fixture.assert_refused(&["--user", "2415919104"], "2415919104");
     assert_eq!(fixture.shell(&[], "pwd"), "/mnt/mesos/sandbox");
 

@@ -44,7 +44,8 @@ fn host_paths_must_be_allowed_by_the_agent() {
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
     fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o644))
         .expect("chmod should succeed");
-    // A mount point must not be a way to create files in root's directories.
+    // The agent creates missing mount points. An unprivileged task must not be able to use that to create a file in a
+    // directory that root owns.
     let planted = [
         "run",
         "--user=nobody",
@@ -194,8 +195,9 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         }
     }
 
-    // Regression test: on Linux 6.1, two tasks could obtain a descriptor of the work directory without the mounts that hide its
-    // content. All tasks with an image share their ids, so file owners did not protect the volume.
+    // Regression test: on Linux 6.1, two tasks could obtain a descriptor of the agent's work directory, without the
+    // mounts that hide its content. All tasks with an image run under the same host user ids, so file ownership did not
+    // protect the volume. Check that the owner of the volume's files cannot reach them from the work directory.
     let work_dir = fixture.cluster.agent_work_dir();
     let table = "volumes/roles/db/data-1/table";
     let owner = fs::metadata(work_dir.join(table)).expect("the task should have written").uid();
@@ -207,8 +209,8 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     }
 }
 
-/// A task can control symlinks below `/dev/shm` and in directories that the agent has open (`/dev/fd/N`), so such paths
-/// must not be mounted as devices.
+/// The Docker option `device` must reject paths below `/dev/shm` and `/dev/fd`. A task can plant symlinks there, and
+/// could so make the agent mount any host path.
 #[test]
 fn device_parameter_mounts_only_devices() {
     let fixture = Fixture::start(&[]);

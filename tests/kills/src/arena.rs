@@ -19,13 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Timeout for a daemon to reach its fault point. After that, it is killed from outside.
 const TRAP_PATIENCE: Duration = Duration::from_millis(1500);
 
-/// A cluster, its load and the kill counts.
+/// The state of the kill test: the cluster, the workload that runs on it, and the number of kills so far.
 pub struct Arena {
     /// Directory for files that do not belong to the cluster.
     directory: TempDir,
     load: Load,
     cluster: Cluster,
-    /// Picks among the running containers, which the schedule cannot know in advance.
+    /// Chooses the container to kill. The schedule cannot choose, because it does not know which containers will be
+    /// running.
     random: Random,
     pub kills: u32,
     /// Number of kills that happened at a fault point.
@@ -121,7 +122,8 @@ impl Arena {
         Ok(running)
     }
 
-    /// Restarts the daemons and the framework if they are not running. The agent restarts the launcher.
+    /// Restarts the master, the agent and the framework if they are not running. The launcher needs no restart here,
+    /// because the agent restarts it.
     fn revive(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         for daemon in [Daemon::Master, Daemon::Agent] {
             if self.cluster.ended(daemon)?.is_some() {

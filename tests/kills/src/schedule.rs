@@ -42,7 +42,8 @@ pub enum Strike {
     Point { trap: Trap },
 }
 
-/// One step of the schedule. If `recovers` is set, the next step waits until tasks end again.
+/// One step of the kill schedule. If `recovers` is set, the test waits for another task to end before the next step,
+/// which shows that the cluster works again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub strike: Strike,
@@ -59,12 +60,12 @@ fn passing(point: &str) -> &'static [Target] {
     }
 }
 
-/// An endless schedule.
+/// An endless sequence of kill steps, generated from a seed.
 #[derive(Debug)]
 pub struct Schedule {
     random: Random,
     points: Vec<&'static str>,
-    /// Fault points not yet used in this round.
+    /// Fault points that the schedule has not used yet. The list is refilled from `points` when it is empty.
     left: Vec<&'static str>,
 }
 
@@ -80,7 +81,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Step> {
         let recovers = self.random.percent(70);
-        // Half of the steps use a fault point. Each round uses every point once.
+        // Half of the steps kill a process at a fault point. Every point is used once before any point is repeated.
         if !self.points.is_empty() && self.random.percent(50) {
             if self.left.is_empty() {
                 self.left.clone_from(&self.points);

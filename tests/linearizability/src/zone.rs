@@ -7,7 +7,7 @@
 
 use crate::history::Operation;
 
-/// The zone of one value.
+/// The time interval in which a register held one value, derived from the write and the reads of that value.
 #[derive(Debug)]
 pub(crate) struct Zone<'a, V> {
     pub write: &'a Operation<V>,
@@ -36,14 +36,15 @@ impl<'a, V> Zone<'a, V> {
         [self.first_to_end, self.last_to_begin, other.write]
     }
 
-    /// Returns true for a forward zone: the register held the value from `end` to `begin`.
+    /// Returns true if one operation on the value ended (at `end`) before another began (at `begin`). The register must
+    /// then have held the value for the whole time in between. This is called a forward zone.
     fn is_held(&self) -> bool {
         self.end < self.begin
     }
 }
 
-/// Finds a conflict. Returns the two operations that bound a forward zone, and the write of another value that the
-/// register must have held in between.
+/// Finds two values that the register would have had to hold at the same time. Returns two operations between which the
+/// register held the first value, and the write of the second value.
 pub(crate) fn conflict<V>(zones: Vec<Zone<'_, V>>) -> Option<[&Operation<V>; 3]> {
     let (mut held, moments): (Vec<_>, Vec<_>) = zones.into_iter().partition(Zone::is_held);
     held.sort_unstable_by_key(|zone| zone.end);

@@ -6,12 +6,14 @@ use crate::framework::settles;
 use crate::journal::{Entry, Update};
 use crate::task::{self, Kind};
 
-/// Facts about the tasks that do not come from the framework's journal of status updates.
+/// Observations about the tasks that the test makes independently of the framework. The status updates in the
+/// framework's journal are checked against these observations.
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// Number of times that each task started, according to the witness file.
     pub begun: BTreeMap<String, u32>,
-    /// Tasks that had started before the journal was read.
+    /// Tasks that were in the witness file before the test read the framework's journal. The journal must therefore
+    /// contain their launches.
     seen_before: BTreeSet<String>,
     /// Tasks whose init the test killed.
     pub struck: BTreeSet<String>,
@@ -162,9 +164,9 @@ impl History {
             {
                 continue;
             }
-            // A reconciliation answer may overtake updates in flight, so a later update may have another state. That is a
-            // violation only if the answer was final, or if the later update is terminal or is another reconciliation
-            // answer.
+            // `told` is a terminal state that the framework learned by reconciliation. That answer may overtake older
+            // updates, so a non-terminal update from the agent may still follow, unless the answer ruled out further
+            // updates. Any other change of state is a contradiction.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
@@ -212,8 +214,8 @@ impl History {
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
-            // The agent never received the task. TASK_GONE is reported by a new leader, or because the framework was
-            // disconnected when the loss was first reported.
+            // No update came from an agent, so the agent never received the task. The state is TASK_GONE if a new
+            // leader reports the loss, or if the framework was disconnected when the loss was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
@@ -244,7 +246,8 @@ impl History {
                 let killed = ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
                 failed && reason.is_some_and(|reason| killed.contains(&reason))
             }
-            // If the launch error was not received, only exit code 127 ("command not found") remains.
+            // The task's program does not exist. If the launch error itself got lost, the task fails with exit code 127
+            // ("command not found").
             Kind::Missing => interrupted || (failed && ending.exit_code == Some(127)),
             Kind::IsKilled | Kind::Stays => ending.state == "TASK_KILLED" && self.killing,
         };

@@ -34,7 +34,7 @@ const COMPARISONS: usize = 5;
 /// Measured durations by kind of outage.
 pub type Durations = BTreeMap<Outage, Vec<Duration>>;
 
-/// Masters, agents, load and measurements.
+/// The state of the outage test: the masters, the agents, the workload, and the measured recovery times.
 pub struct Arena {
     // Drop order matters: each field is declared before the fields that it depends on.
     registers: Registers,

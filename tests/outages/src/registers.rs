@@ -153,7 +153,8 @@ enum Outcome {
 struct Client {
     shared: Arc<Shared>,
     random: Random,
-    /// The client id in the history. It changes after a write with an unknown outcome, which counts as still pending.
+    /// The client's id in the history of operations. A write with an unknown outcome counts as pending forever, so the
+    /// client continues under a new id after such a write.
     id: u64,
     /// Index of the master that the client calls.
     at: usize,
@@ -239,7 +240,8 @@ impl Client {
                 Answer { code: 307, leader: Some(leader), .. } => master = leader,
                 Answer { code: 503, body, .. } => {
                     self.go_elsewhere();
-                    // A leader that steps down may already have replicated the write.
+                    // Only "No leader elected" guarantees that the write had no effect. Any other 503 may come from a
+                    // leader that replicated the write before it stepped down.
                     let is_sure = body == "No leader elected\n";
                     return Ok(if is_sure { Outcome::Nothing } else { Outcome::Unknown });
                 }

@@ -1,4 +1,5 @@
-//! A simulated agent process: the real core, with a model of its shell (`agent/src/event_loop.rs`).
+//! A simulated agent process: the real state machine (`agent/core`), driven by a model of the agent's event loop
+//! (`agent/src/event_loop.rs`).
 
 use std::collections::BTreeMap;
 
@@ -147,7 +148,7 @@ impl World {
             .filter(|(_, container)| container.command == Command::Asked)
             .map(|(id, _)| id.clone())
             .collect();
-        // A launch in progress at the launcher may or may not complete.
+        // The launcher outlives the agent, so each launch that the agent had already requested may or may not complete.
         for id in asked {
             if agent.rng.chance(50)
                 && let Some(container) = agent.host.containers.get_mut(&id)
@@ -193,7 +194,7 @@ impl World {
         if process.link.is_some() {
             return;
         }
-        // An agent may be given the address of a former leader.
+        // Sometimes connect to a deposed leader, because a real agent may be given an outdated address.
         let deposed = self.masters.keys().find(|master| Some(**master) != self.leader).copied();
         let master = match deposed {
             Some(deposed) if agent.rng.chance(30) => Some(deposed),
@@ -225,7 +226,8 @@ impl World {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
                 if matches!(message, ToAgent::Refused(_)) {
-                    // A refusal may tell the agent to shut down, so the invariants must treat the agent as leaving.
+                    // The master's `Refused` message may order the agent to shut down. Tell the invariant checkers that
+                    // the agent is leaving the cluster.
                     self.watch.see(&Fact::Leaves { agent: number });
                 }
                 self.watch.see(&Fact::Obeys { agent: number, message });
@@ -274,7 +276,8 @@ impl World {
         }
     }
 
-    /// Persists and executes the core's effects, as `Running::settle` does.
+    /// Persists and executes the pending effects of the agent's state machine, as `Running::settle` does in the real
+    /// agent.
     fn settle_agent(&mut self, number: usize, mut process: Box<AgentProcess>) {
         let mut batch = Vec::new();
         let mut sync = false;
@@ -588,7 +591,8 @@ fn short(id: &ContainerId) -> &str {
     id.as_str().get(..6).unwrap_or_default()
 }
 
-/// Returns the position that must be durable before the effect runs, as in the real shell.
+/// Returns the position in the agent's sequence of store writes that must be durable before the effect may run. The
+/// real agent's event loop applies the same rule.
 fn wanted(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }

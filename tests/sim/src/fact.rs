@@ -14,20 +14,22 @@ use crate::store::Records;
 /// Framework id and task id, as they appear in messages.
 pub type TaskKey = (String, String);
 
-/// An observed event. The world assigns the numbers of agents, frameworks and master incarnations.
+/// An event that the invariant checkers observe. The `agent`, `framework` and `master` fields are indices that the
+/// simulation assigns. Each start of a master gets a new index.
 #[derive(Debug)]
 pub enum Fact<'a> {
     /// An event is about to be handled; `waiting` more events are queued.
     Step { now_ns: u64, waiting: usize },
     /// A master became leader and recovered from the log.
     Leads { master: usize, term: u64, registry: &'a Registry },
-    /// A master's core published a change to its read view.
+    /// A master published a change to its view, the copy of its state that serves read requests.
     View { master: usize, change: &'a ViewChange },
     /// A command is durable and has been applied to `registry`.
     Committed { command: &'a Command, registry: &'a Registry },
     /// A master sends a message to an agent. `registry` is the durable state at that time.
     Ordered { agent: usize, term: u64, message: &'a ToAgent, registry: &'a Registry },
-    /// A master sends an event to a framework. A deposed leader does so too, until it notices.
+    /// A master sends an event to a framework. `deposed` is true if the master has lost leadership but has not noticed
+    /// yet.
     Told { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
     /// Number of messages that a master holds back until the log commits.
     Waiting { count: usize },

@@ -67,7 +67,8 @@ const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::OperatorGivesUp, 1),
 ];
 
-/// Time for which frameworks keep declining offers after the faults end. Afterwards, their decline filters must expire.
+/// Time for which frameworks keep declining offers after the faults end. This creates decline filters, so the run also
+/// checks that those filters expire.
 const DECLINES_NS: u64 = 20_000 * MS;
 
 /// The fault generator of one run.
@@ -119,7 +120,8 @@ impl World {
                 }
             }
             Kind::MasterDeposed => {
-                // One deposed leader at a time is enough to cover this case.
+                // Depose the leader only if no earlier deposed leader is still running. One at a time gives enough
+                // coverage.
                 if let Some(master) = self.leader.filter(|_| self.masters.len() == 1) {
                     self.start_master();
                     self.queue.push(self.now_ns + short, SimEvent::Deposed { master });

@@ -37,7 +37,8 @@ pub(crate) enum Profile {
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Subscribe,
-    /// Takes the framework's next periodic random action. Ignored if `round` is no longer the framework's current round.
+    /// Takes the framework's next periodic random action. Ignored if a newer `Live` action, with a higher `round`, has
+    /// been scheduled since.
     Live {
         round: u64,
     },
@@ -60,9 +61,10 @@ pub(crate) enum Act {
 pub(crate) struct Known {
     pub(crate) agent: String,
     pub(crate) state: TaskState,
-    /// The framework expects no further updates.
+    /// True if the framework expects no further status updates for this task.
     pub(crate) over: bool,
-    /// The task may be reconciled: it has had an update, or was launched on an earlier subscription.
+    /// True if the task has had a status update, or was launched on an earlier subscription. Only such tasks are
+    /// reconciled, because the launch of any other task may still be on its way to the master.
     pub(crate) confirmed: bool,
     pub(crate) endless: bool,
     pub(crate) killed: bool,
@@ -77,7 +79,7 @@ pub(crate) struct Framework {
     pub(crate) id: Option<FrameworkId>,
     pub(crate) stream: Option<ConnId>,
     pub(crate) subscribed: bool,
-    /// The process incarnation. Actions scheduled by an earlier incarnation are dropped.
+    /// Counts the crashes of the framework's process. Actions scheduled by an earlier process are dropped.
     pub(crate) life: u64,
     /// The framework will not subscribe again.
     pub(crate) gone: bool,
@@ -96,9 +98,9 @@ pub(crate) struct Framework {
     ordered: bool,
     last_call: u64,
     latency_ns: u64,
-    /// UUIDs of received updates, for use in invalid acknowledgements.
+    /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid acknowledgements.
     heard: Vec<bytes::Bytes>,
-    /// Number of the current `Act::Live` round.
+    /// Sequence number of the most recently scheduled `Act::Live`. Actions with an older number are ignored.
     round: u64,
 }
 
@@ -294,7 +296,7 @@ impl World {
         framework.subscribed = true;
         for task in framework.tasks.values_mut() {
             task.confirmed = true;
-            // A KILL on the previous subscription may have been rejected.
+            // Allow KILL to be sent again, because a KILL on the previous subscription may have been rejected.
             task.killed = false;
         }
         self.reconcile(number);
@@ -307,8 +309,8 @@ impl World {
         let state = status.state();
         let id = status.task_id.value.clone();
         if let Some(task) = framework.tasks.get_mut(&id) {
-            // A rejection of a task that is already confirmed refers to a second launch with the same id; the original
-            // task is unaffected.
+            // Ignore a rejected launch if the task is already known to exist. The rejection is for a second launch with
+            // the same task id, and does not affect the original task.
             let refused = state == TaskState::TaskError || status.reason() == Reason::InvalidOffers;
             if refused && task.confirmed {
                 return;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Maximum number of fresh seeds per call.
+/// Maximum number of seeds that one call of [`fresh_seeds`] yields.
 const MOST: u64 = 500;
 
 /// Yields seeds derived from the clock until `time` has passed. Prints the first seed.

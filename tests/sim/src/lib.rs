@@ -8,7 +8,7 @@
 //! | `run` | One run, with faults and then convergence: [`run()`], [`Outcome`] |
 //! | `world` | The simulated cluster and its event loop |
 //! | `setting` | The initial agents and frameworks of a seed |
-//! | `master`, `agent` | The processes around the cores, with the real shells' outboxes |
+//! | `master`, `agent` | Models of the event loops around the cores, with the real queues of outgoing effects |
 //! | `log`, `store` | Storage models for crashes and power loss |
 //! | `host` | Containers, which outlive their agent |
 //! | `volumes` | Directories of persistent volumes |

@@ -13,7 +13,7 @@ use crate::rng::Rng;
 pub(crate) struct Log {
     /// The result of applying all durable entries.
     pub(crate) registry: Registry,
-    /// The most recently elected master incarnation. Only this master may append.
+    /// The most recently elected master process. Only this master may append.
     leader: Option<usize>,
     pub(crate) term: u64,
     tail: VecDeque<Vec<Command>>,
@@ -29,7 +29,8 @@ impl Log {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let latency_max_ns = rng.skewed(100_000, 100_000_000);
-        // Agents re-register with task lists in format 1, and with digests from format 2.
+        // Choose the registry format at random, to cover both kinds of agent re-registration. Format 1 uses full task
+        // lists; format 2 and later use digests.
         let format = PutFormat { format: if rng.chance(50) { 1 } else { 2 } };
         Log {
             registry: Registry { counters, format, ..Registry::default() },

@@ -1,4 +1,5 @@
-//! A simulated master process: the real core, with a model of its shell (`master/src/leader.rs`).
+//! A simulated master process: the real state machine (`master/core`), driven by a model of the leader's event loop
+//! (`master/src/leader.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,7 +29,7 @@ pub(crate) enum Outgoing {
     Answer,
 }
 
-/// One incarnation of a master.
+/// One master process, from its start until it dies. A restart creates a new `MasterProcess`.
 pub(crate) struct MasterProcess {
     pub(crate) core: Master,
     pub(crate) term: u64,
@@ -165,7 +166,7 @@ impl World {
         self.settle_master(process);
     }
 
-    /// Executes all effects of a round, as `Leader::settle` does.
+    /// Executes the pending effects of the master's state machine, as `Leader::settle` does in the real master.
     fn settle_master(&mut self, mut process: MasterProcess) {
         let mut entry = Vec::new();
         while let Some(effect) = process.core.poll_effect() {
@@ -198,7 +199,8 @@ impl World {
                     self.watch.see(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) => {}
-                // The agent removal limit is 100% here, so the master must never halt.
+                // A master halts rather than remove more agents than its limit allows. The simulation sets that limit
+                // to 100%, so a halt is a bug.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),
             }
         }

@@ -34,7 +34,7 @@ pub(crate) enum Near {
 #[derive(Debug)]
 pub(crate) struct Conn {
     pub(crate) near: Near,
-    /// The master incarnation at the other end.
+    /// The index of the master process at the other end. Each start of a master gets a new index.
     pub(crate) master: usize,
     /// True for each end that is still open: near end, then master.
     open: [bool; 2],
@@ -42,7 +42,7 @@ pub(crate) struct Conn {
     cut: [bool; 2],
     /// Arrival time of the last message in each direction.
     last: [u64; 2],
-    /// The minimum delay.
+    /// The minimum delay of a message on this connection.
     latency_ns: u64,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Network {
     conns: BTreeMap<ConnId, Conn>,
     next: ConnId,
     rng: Rng,
-    /// Upper bound for the minimum delay of a connection.
+    /// Upper bound for the latency that is randomly chosen for each new connection.
     latency_max_ns: u64,
 }
 

@@ -54,7 +54,8 @@ impl World {
         }
     }
 
-    /// Simulates a task's write to each of its volumes, so that the invariant can check that no data was lost.
+    /// Simulates a task's write to each of its volumes. The invariant `volumes-are-sacred` counts the writes to detect
+    /// lost data.
     pub(crate) fn write_to_volumes(&mut self, number: usize, resources: &Resources) {
         for volume in resources.persistent_volumes().iter() {
             if !is_made_by_operation(volume) {

@@ -71,7 +71,7 @@ pub(crate) enum SimEvent {
         conn: ConnId,
         message: Box<MasterToAgent>,
     },
-    /// The agent's I/O shell has closed its end of the link to the master.
+    /// Notifies the agent's state machine that the agent itself has closed its connection to the master.
     LinkOver {
         agent: usize,
         starts: u64,
@@ -141,7 +141,7 @@ pub(crate) enum SimEvent {
     Fault,
 }
 
-/// The complete state of a tier 1 simulation.
+/// The complete state of a simulated cluster of masters, agents and frameworks, with a model of the log (tier 1).
 pub struct World {
     pub(crate) now_ns: u64,
     pub(crate) queue: Queue<SimEvent>,
@@ -161,7 +161,8 @@ pub struct World {
     pub(crate) watch: Watch,
     /// The faults have ended, and the cluster must converge.
     pub(crate) settling: bool,
-    /// Frameworks decline offers until this time and hold them afterwards.
+    /// After the faults have ended, frameworks decline all offers until this time. Afterwards they hold their offers,
+    /// so that the invariants can check that all resources are offered.
     pub(crate) declines_until: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Tier 2 of the simulation: seeds that must pass after every change to the replicated log, the store or the registry.
+//! Simulates groups of masters with the real replicated log (tier 2). These seeds must pass after every change to the
+//! log, the store or the registry.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds};
 
 /// Seeds that are the same in every run.
 const FIXED: u64 = 100;
-/// Time budget for fresh seeds.
+/// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(20);
 
 fn green(seed: u64) -> Outcome {

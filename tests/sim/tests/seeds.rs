@@ -6,7 +6,7 @@ use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run};
 
 /// Seeds that are the same in every run.
 const FIXED: u64 = 300;
-/// Time budget for fresh seeds.
+/// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
 fn green(seed: u64) {

@@ -23,7 +23,8 @@ fn master(registry: &Registry) -> Master {
     Master::recover(config, 2, registry, allocator, NOW)
 }
 
-/// Checks that a master recovers from an arbitrary log. Invariants are not checked, because only masters write the log.
+/// Checks that a master recovers from an arbitrary log without panicking. Invariants are not checked: an arbitrary log
+/// may be inconsistent, while a real log is written only by masters.
 pub(super) fn records(data: &[u8]) {
     let mut registry = Registry::default();
     for (_, piece) in pieces(data).take(PIECES) {
@@ -68,7 +69,8 @@ pub(super) fn inputs(data: &[u8]) {
             }
             1 => {
                 let Ok(message) = decode_checked::<AgentToMaster>(piece) else { continue };
-                // The master trusts a registration, even if its tasks use more resources than the agent has.
+                // Stop checking the invariants after an arbitrary registration. The master trusts a registration, even
+                // if its tasks use more resources than the agent has.
                 honest &= !matches!(&message.message, Some(ToMaster::Register(_)));
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(

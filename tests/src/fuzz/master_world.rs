@@ -792,8 +792,8 @@ mod tests {
                 kinds.insert(call.r#type().as_str_name());
             }
         }
-        // These calls are rarely valid without a dictionary: SUBSCRIBE and UPDATE_FRAMEWORK need two equal ids, and the
-        // acknowledgements need a UUID of the right length.
+        // Exempt the calls that are rarely valid without known values to draw from. SUBSCRIBE and UPDATE_FRAMEWORK need
+        // two equal ids, and the acknowledgements need a UUID of the right length.
         let rare = ["SUBSCRIBE", "UPDATE_FRAMEWORK", "ACKNOWLEDGE", "ACKNOWLEDGE_OPERATION_STATUS"];
         let all = (1..=17).filter_map(|number| call::Type::try_from(number).ok());
         for kind in all.map(|kind| kind.as_str_name()).filter(|kind| !rare.contains(kind)) {

@@ -44,7 +44,8 @@ pub(super) fn protobuf(data: &[u8]) {
         }
         let raw = raw::task_infos(&Bytes::copy_from_slice(data))
             .expect("the tasks of a valid call should be extractable");
-        // Decoding merges a message that was sent in parts, while the raw scan sees each part separately.
+        // Compare only if both methods found the same number of tasks. Protobuf decoding merges repeated occurrences of
+        // a singular field, while `raw::task_infos` sees each occurrence separately.
         if raw.len() == tasks.len() {
             for (raw, task) in raw.iter().zip(tasks) {
                 let raw = <mezzo_proto::v1::TaskInfo as prost::Message>::decode(raw.clone());

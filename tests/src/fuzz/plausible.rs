@@ -34,7 +34,7 @@ impl<'a> Tape<'a> {
         usize::from(self.byte()) % end.max(1)
     }
 
-    /// Returns true with a probability of `of_256` / 256, and false after the end of the tape.
+    /// Returns true with a probability of `of_256` / 256. Always returns false once the fuzzer's input is used up.
     fn chance(&mut self, of_256: u16) -> bool {
         let byte = u16::from(self.byte());
         byte != 0 && byte <= of_256

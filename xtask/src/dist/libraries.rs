@@ -68,7 +68,8 @@ pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result
     write().with_context(|| format!("cannot write to {debian:?}"))?;
     let mut ask = command("dpkg-shlibdeps", &["-O"]);
     if tree.path(DIRECTORY).exists() {
-        // Bundled libraries are found below the package's root, and belong to no other package.
+        // Let `dpkg-shlibdeps` find the bundled libraries in the package's tree. No installed package owns them, so it
+        // must ignore their missing dependency information.
         ask.arg(format!("-l{}", tree.root().display())).arg("--ignore-missing-info");
     }
     ask.args(binaries).current_dir(staging);

@@ -98,9 +98,9 @@ impl World {
         }
         self.reconcile(number);
         self.reconcile_operations(number);
-        // Also request an implicit reconciliation, to cover tasks that the framework believes to have ended. A
-        // framework that is not partition-aware gets TASK_LOST although the task's agent may return. The update after
-        // that return is sent only once.
+        // Also request an implicit reconciliation, to cover tasks that the framework wrongly believes to have ended. A
+        // framework that is not partition-aware gets TASK_LOST when an agent is unreachable. If that agent returns, the
+        // correcting update is sent only once, so the framework may miss it.
         self.call(number, call::Type::Reconcile, |call| {
             call.reconcile = Some(call::Reconcile::default())
         });
@@ -284,7 +284,7 @@ impl World {
         self.call(number, call::Type::Kill, |call| call.kill = Some(kill));
     }
 
-    /// Reconciles all unfinished tasks that the master may know by now.
+    /// Reconciles all unfinished tasks, except those whose launch may still be on its way to the master.
     pub(crate) fn reconcile(&mut self, number: usize) {
         let framework = &self.frameworks[number];
         let asked = framework.tasks.iter().filter(|(_, task)| !task.over && task.confirmed);

@@ -54,8 +54,9 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // A task may be launched with resources from an operation that then failed. Until the agent rejects that task,
-        // check only that the quantities fit and that the offered resources exist.
+        // A task may be launched with resources from an operation, such as RESERVE, that then failed. Until the agent
+        // rejects that task, its resources are not part of the agent's total. So it is enough that the quantities fit
+        // and that the offered resources exist.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());
@@ -126,7 +127,8 @@ impl Invariant for NoDoubleOffer {
         }
     }
 
-    /// Frameworks hold their offers at the end, so all resources that any framework may use must be offered.
+    /// Checks that no resources have leaked. At the end of a run no tasks run and frameworks hold their offers. Every
+    /// resource that some framework may use must therefore be in an offer.
     fn settled(&self, world: &World) -> Result<(), String> {
         let books = world.leader.and_then(|leader| self.masters.get(&leader));
         let books = books.ok_or("there is no leader")?;
@@ -142,7 +144,7 @@ impl Invariant for NoDoubleOffer {
                     framework.subscribed && !may.is_empty()
                 })
             });
-            // The remainder for a role may be below the minimum size of an offer.
+            // Resources may stay unoffered if they are below the minimum size of an offer: 0.01 CPUs or 32 MB.
             let left = wanted.without(&offered);
             let worth = world.frameworks.iter().filter(|framework| framework.subscribed).any(|f| {
                 let left = left.eligible_for(f.role);

@@ -24,8 +24,8 @@ pub(super) struct NoTaskLost {
     over: BTreeSet<TaskKey>,
 }
 
-/// Returns true if the master uses this reason to declare a task dead. Its other updates, for an unreachable agent or
-/// an unknown task, may be superseded.
+/// Returns true if a terminal update that the master generates with this reason means that the task will never run
+/// again. Updates with other reasons, for an unreachable agent or an unknown task, may be corrected later.
 fn is_final(reason: Reason) -> bool {
     matches!(reason, Reason::AgentDisconnected | Reason::AgentRestarted)
 }

@@ -54,7 +54,8 @@ impl Invariant for OneLeader {
             }
             Fact::Ordered { agent, term, message: ToAgent::Registered(_), .. } => {
                 let told = self.told.get(agent).copied().unwrap_or_default();
-                // The agent may have registered with another master in the meantime.
+                // A master must not admit an agent that reported a higher term. Skip the check if the agent has
+                // accepted an even higher term since that report, by registering with another master.
                 let seen = self.seen.get(agent).copied().unwrap_or_default();
                 if told > *term && seen <= told {
                     return Err(format!(

@@ -110,8 +110,9 @@ fn reports(
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
-                // The registration may have waited for the new agent info to be synced. If the task changed state in
-                // the meantime, a status update follows.
+                // The agent may have held back the registration until its new agent info was synced, so a task's status
+                // in it may be outdated. Accept any status that was once persisted; a status update reports the newer
+                // state.
                 let told = task.latest.as_ref();
                 let was = told.is_some_and(|status| recorded.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was) {
@@ -148,8 +149,8 @@ impl Invariant for PersistBeforePromise {
                 self.ordered(*agent, message, registry)
             }
             Fact::Told { event, registry, deposed, .. } => {
-                // A deposed leader may offer an agent that its successor has removed. That is harmless, because it
-                // cannot commit the ACCEPT.
+                // Skip offers of a deposed leader, which may offer an agent that the new leader has removed. Such an
+                // offer is harmless, because a deposed leader cannot commit an ACCEPT.
                 let offers = event.offers.iter().filter(|_| !deposed);
                 for offer in offers.flat_map(|offers| &offers.offers) {
                     let id = AgentId::from(&offer.agent_id);
@@ -188,7 +189,8 @@ impl Invariant for PersistBeforePromise {
                 Ok(())
             }
             Fact::Reports { agent, message, written } => {
-                // A registration may still be queued when a leaving agent deletes its identity.
+                // Skip the registration of an agent that is leaving the cluster. The message may have been queued
+                // before the agent deleted its id from its store.
                 let registers = matches!(message, ToMaster::Register(_));
                 match registers && self.leaving.contains(agent) {
                     true => Ok(()),
@@ -211,8 +213,8 @@ impl Invariant for PersistBeforePromise {
                         self.leaving.remove(agent);
                         Ok(())
                     }
-                    // The launch was queued before the agent left. The container is destroyed next, or is an orphan
-                    // after a crash.
+                    // The agent queued this launch before it left the cluster and deleted its id. It destroys the
+                    // container next. If it crashes first, the container becomes an orphan.
                     None if self.leaving.contains(agent) => Ok(()),
                     None => {
                         Err(format!("task {key:?} is launched by an agent whose id is not on disk"))

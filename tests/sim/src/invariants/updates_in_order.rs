@@ -26,9 +26,10 @@ struct Made {
 #[derive(Default)]
 pub(super) struct UpdatesInOrder {
     made: BTreeMap<Uuid16, Made>,
-    /// The latest update of each sequence.
+    /// UUID of the latest status update of each task launch.
     newest: BTreeMap<Launch, Uuid16>,
-    /// Answers to kills of unknown tasks. They are sent once and belong to no sequence.
+    /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are not ordered
+    /// relative to the updates of any launch.
     answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
     /// Removed frameworks. Their updates need no acknowledgement from the framework.

@@ -128,7 +128,8 @@ impl Invariant for VolumesAreSacred {
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let now = volumes(&info.resources);
-                    // A host keeps its volumes when it joins as a new agent.
+                    // Count the volumes that the agent already has as created, because a host keeps its volumes when it
+                    // joins under a new agent id.
                     let total = volumes(&agent.total_resources);
                     self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
@@ -147,8 +148,9 @@ impl Invariant for VolumesAreSacred {
                 return self.removes(*agent, volume, flushed);
             }
             Fact::Writes { agent, volume, found } => return self.writes(*agent, volume, *found),
-            // Check the offers that are sent, not the master's view. A deposed leader may assign an agent id that the
-            // log has given to another agent, but it never announces that id.
+            // Check the offers that frameworks receive, not the offers in the master's state. A deposed leader may
+            // assign an agent id that the new leader has given to another agent. It never sends offers with that id,
+            // because it cannot commit the assignment.
             Fact::Told { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
                     self.offered(offer)?;

@@ -111,7 +111,8 @@ impl Clients {
         self.ask(member, Asked::Change)
     }
 
-    /// Builds a log entry with the weight, and often with a framework or task command, as is typical for a registry.
+    /// Builds a log entry that sets the weight of `role` to `value`. The entry often also has a framework or task
+    /// command, so that the registry holds realistic data.
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];

@@ -10,7 +10,7 @@ use crate::world::MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Dies,
-    /// The process crashes while it emits one of its next effects, such as a message.
+    /// The process crashes just as its raft node emits an output, such as a message to another master.
     DiesSpeaking,
     /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
@@ -65,7 +65,7 @@ pub(crate) struct Faults {
     rng: Rng,
     weights: Vec<u64>,
     left: u64,
-    /// Upper bound of the time between two bursts.
+    /// Upper bound of the pause between two bursts of faults.
     pause_max_ns: u64,
 }
 

@@ -16,11 +16,11 @@ pub(crate) struct Member {
     /// Length of a tick on this member's clock.
     pub(crate) tick_ns: u64,
     pub(crate) process: Option<Process>,
-    /// The process incarnation. Events for an earlier incarnation are dropped.
+    /// Counts the starts of the member's process. Events for an earlier process are dropped.
     pub(crate) life: u64,
     /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
-    /// The machine also loses power when the process dies during a write or an effect.
+    /// If true, an injected crash during a disk write or an output of the raft node is also a power loss.
     pub(crate) dies_with_power: bool,
 }
 

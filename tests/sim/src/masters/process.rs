@@ -1,4 +1,5 @@
-//! A simulated master process: a log node that is driven step by step, and the consumer that applies its entries.
+//! A simulated master process: a raft node that the simulation drives step by step, and the code that applies its
+//! committed entries to the registry.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -17,12 +18,12 @@ use crate::registry::store::{RegistryError, RegistryStore};
 /// The in-memory state of a master, which a crash destroys.
 pub(crate) struct Process {
     pub(crate) node: Node,
-    /// Number of further effects before the process dies.
+    /// If set, the process crashes after its raft node has emitted this many more effects, such as messages.
     pub(crate) dies_at_effect: Option<u32>,
     consumer: Consumer,
 }
 
-/// The part of the master that handles log events.
+/// The part of the master that receives events from the replicated log and applies committed entries to the registry.
 struct Consumer {
     id: u64,
     store: RegistryStore,
@@ -88,8 +89,8 @@ impl Process {
         Ok(Self { node, dies_at_effect: None, consumer })
     }
 
-    /// Applies `action` to the node and drives it. If `is_busy` is set, the node only advances as far as it can without
-    /// its disk. Outgoing effects are appended to `out`, even if the process dies.
+    /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is set, a leader may
+    /// continue without waiting for its disk sync. Outgoing effects are appended to `out`, even if the process dies.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
@@ -126,12 +127,12 @@ impl Process {
         })
     }
 
-    /// Returns true if the consumer has unprocessed events.
+    /// Returns true if the replicated log has delivered events that this master has not processed yet.
     pub(crate) fn is_behind(&self) -> bool {
         !self.consumer.waiting.is_empty()
     }
 
-    /// Processes up to `limit` events and reports the applied index to the log.
+    /// Processes up to `limit` events from the replicated log, and reports the last applied index to the raft node.
     pub(crate) fn consume(&mut self, limit: usize, watch: &mut Watch) -> Result<(), End> {
         let Self { node, consumer, .. } = self;
         living(|| {
@@ -171,12 +172,12 @@ impl Consumer {
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,
-            // Before a snapshot is installed, the log's thread waits until the consumer has processed all earlier events
-            // and released `hold`.
+            // The replicated log is about to install a snapshot. It waits until the master has processed all earlier
+            // events and released `hold`.
             LogEvent::Restoring { hold } => {
                 while let Some(event) = self.waiting.pop_front() {
-                    // If the consumer fails, `hold` is dropped without a release. That stops the log, as when the process
-                    // exits.
+                    // If an event cannot be processed, drop `hold` without releasing it. That stops the replicated log,
+                    // as an exit of the process would.
                     if self.take(event, watch).is_err() {
                         return;
                     }

@@ -14,8 +14,8 @@ use crate::world::MS;
 /// Time for which clients continue after the last fault, so that they observe the final state.
 const CLIENTS_GO_ON_NS: u64 = 3_000 * MS;
 
-/// Virtual time that the group then has to converge. The longest wait is the snapshot retry backoff of 16 election
-/// timeouts.
+/// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest wait,
+/// which is the backoff of 16 election timeouts before a snapshot is sent again.
 const SETTLES_WITHIN_NS: u64 = 120_000 * MS;
 
 /// Interval between convergence checks.

@@ -56,7 +56,8 @@ impl Watch {
         self.check("written-before-sent", kept.map_err(|detail| format!("{member}: {detail}")));
     }
 
-    /// Checks the applied index `after` installing a snapshot: it must lie between `before` and the snapshot's `index`.
+    /// Checks a member's applied index after it has installed a snapshot. The new applied index `after` must lie
+    /// between the old applied index `before` and the snapshot's `index`.
     pub(crate) fn restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
         if !(before..=index).contains(&after) {
             let detail = format!(

@@ -22,7 +22,7 @@ use crate::world::MS;
 /// Number of clients.
 pub(crate) const CLIENTS: u64 = 3;
 
-/// A scheduled event. `life` is the incarnation of the process that it is meant for.
+/// A scheduled event. `life` is the member's start count at scheduling time, to drop events after a restart.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Start {
@@ -92,7 +92,7 @@ impl SimEvent {
     }
 }
 
-/// The complete state of a tier 2 simulation.
+/// The complete state of a simulation of a group of masters with the real replicated log (tier 2).
 pub(crate) struct World {
     pub(crate) now_ns: u64,
     pub(crate) queue: Queue<SimEvent>,
@@ -117,7 +117,7 @@ impl World {
         let mut rng = Rng::new(seed, 2);
         let count = [1, 3, 3, 3, 5][rng.below(5) as usize];
         let mut world = Self::empty(rng, steps, keep_trace, disks);
-        // Retain a few entries, a few dozen entries, or all entries.
+        // Choose how much of the log survives compaction: a few entries, a few dozen entries, or all entries.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
         world.found(count);
         (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::Client));
@@ -257,7 +257,8 @@ impl World {
         let (life, tick_ns) = (member.life, member.tick_ns);
         self.note(format_args!("{id} starts"));
         self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, life });
-        // Start up as the log's thread does.
+        // Start the raft node as a real master does: a single master campaigns at once, and a member of a larger group
+        // campaigns after a few ticks unless it hears from a leader.
         self.act(id, |node, emit| {
             node.drive(emit)?;
             if node.is_alone() {

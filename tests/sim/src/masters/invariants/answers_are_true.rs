@@ -68,8 +68,8 @@ impl AnswersAreTrue {
         Ok(())
     }
 
-    /// Records that a read was answered at `index` by a member that has received all entries up to `told`. `last` is
-    /// the last committed entry up to `index`.
+    /// Checks the answer to a read. The read was served at log index `index`, by a member that has received all entries
+    /// up to `told`. `last` is the index of the last committed entry at or before `index`.
     ///
     /// # Errors
     /// Fails if the read misses an entry.

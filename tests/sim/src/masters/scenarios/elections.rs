@@ -31,7 +31,7 @@ fn disconnected_leader_is_replaced_before_lease_expires() {
 fn leader_stays_when_one_follower_disconnects() {
     let (mut world, [leader, next, _]) = three(1000);
     let term = world.status(leader).term;
-    // Only one follower has lost its connection.
+    // One follower loses its connection to the leader and campaigns. The other follower stays connected.
     world.forget_leader(next, 1);
     world.run_ticks(30);
     assert_eq!((world.status(leader).leading, world.leader()), (Some(term), leader));

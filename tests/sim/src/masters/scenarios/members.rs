@@ -37,15 +37,18 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     });
 }
 
-/// Sets up a leader that is about to commit its own removal. The previous leader proposed that removal.
+/// Sets up a leader that is about to commit its own removal from the group. Another master proposed that removal while
+/// it was briefly the leader.
 fn with_a_leader_that_is_taken_out() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Sound);
     let leader = world.leader();
     let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
     world.hand_over(leader, next);
-    // Wait for the former leader to acknowledge the new leader's first entry; raft sends it no further entry before that.
+    // Wait until the former leader has acknowledged the new leader's first entry. Until then, raft sends the former
+    // leader no further entries.
     world.run_ticks(2);
-    // The proposal reaches only the former leader, whose response is lost.
+    // The new leader proposes to remove the former leader. Only the former leader receives that entry, and its response
+    // is lost, so the entry stays uncommitted.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
     world.change(next, MembershipChange::Remove(leader));
     world.run_for(10 * MS);
@@ -68,7 +71,8 @@ fn removed_member_answers_pending_proposal() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
     let token = world.write(leader);
     assert!(world.clients.is_waiting(token));
-    // The removal commits as soon as the third member has all entries before the proposal.
+    // The leader's removal precedes the write in the log, so the removal can commit while the write is still pending.
+    // The removed leader must still answer the write.
     leave(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));

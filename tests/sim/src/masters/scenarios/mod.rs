@@ -1,5 +1,5 @@
-//! Scripted scenarios for a group of masters, without random faults. They cover sequences that random runs rarely
-//! reach, and crashes at named steps. The invariants are checked as in every run.
+//! Scripted scenarios for a group of masters, without random faults. They cover sequences of events that random runs
+//! rarely reach, and crashes at specific fault points. The invariants are checked as in every run.
 
 mod deaths;
 mod elections;

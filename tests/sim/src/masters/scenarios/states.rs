@@ -18,8 +18,8 @@ fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), Stat
         .expect("the snapshot should be sent");
 }
 
-/// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has
-/// received in full, from a leader whose term it has not seen.
+/// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has fully
+/// received but not yet installed. The snapshot comes from a leader with a higher term than the member has seen.
 pub(super) fn with_an_arrived_state() -> (World, Spool) {
     let mut world = World::with_one_behind(Disks::Real);
     let former = world.leader();
