@@ -189,6 +189,7 @@ impl Agent {
                         Shutdown::Leave => running.input(Input::Leave),
                         Shutdown::EndTasksAndLeave => running.input(Input::EndTasksAndLeave),
                     }
+                    tracing::info!("leaving the cluster and killing all tasks");
                 }
             }
             // Batch other pending inputs into this round's write.

@@ -479,6 +479,7 @@ impl Recovered {
             Ok(Outcome::Left(reason)) => {
                 marker::clear(&flags.runtime_dir);
                 containers.stop_and_clean_up().await;
+                tracing::info!("the agent has left the cluster");
                 reason.map_or(Ok(()), |reason| Err(AgentError::Barred(reason)))
             }
             Err(error) => {
