@@ -149,11 +149,8 @@ pub enum MessageError {
     Oversized { sender: Option<u64>, what: &'static str },
 
     /// The message type is not used between nodes, or the term or sender is missing.
-    #[error(
-        "rejected a raft message of type {kind} from node {from}: nodes do not send this type, or \
-         the term or sender is invalid"
-    )]
-    Unexpected { kind: i32, from: u64 },
+    #[error("rejected a raft message of type {kind} from node {from}: {what}")]
+    Unexpected { kind: i32, from: u64, what: &'static str },
 
     /// A healthy member would never send this message, and processing it would crash the log.
     #[error("rejected a raft message from node {from}: {what}")]

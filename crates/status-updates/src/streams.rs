@@ -56,7 +56,7 @@ pub enum Acknowledged {
 /// An acknowledgement that matches no update. The caller should count it in a metric and otherwise ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcknowledgement {
-    #[error("the acknowledgement is for a task or operation that has no status update stream")]
+    #[error("unexpected acknowledgement: the task or operation is unknown or has already ended")]
     UnknownStream,
     #[error(
         "unexpected acknowledgement: the task or operation has no unacknowledged status update"

@@ -31,11 +31,14 @@ impl Node {
         if let Some(sender) = sender.filter(|sender| *sender != from) {
             return Err(MessageError::Misattributed { from, sender });
         }
-        let unexpected = MessageError::Unexpected { kind: message.msg_type, from };
-        // Reject a message that has no term or no valid sender. Raft would treat a message without a term as a local
-        // request, such as a proposal or a read, and only the application on this node may make those requests.
-        if message.term == 0 || from == raft::INVALID_ID || from == node_id {
-            return Err(unexpected);
+        let unexpected = |what| MessageError::Unexpected { kind: message.msg_type, from, what };
+        // Raft treats messages without a term as local. Proposals, reads and leadership transfers come only
+        // from the application on this node, and snapshots only through `restore`.
+        if message.term == 0 {
+            return Err(unexpected("its term is 0, but terms start at 1"));
+        }
+        if from == raft::INVALID_ID || from == node_id {
+            return Err(unexpected("its sender id is 0 or the id of this node"));
         }
         match MessageType::from_i32(message.msg_type) {
             // A joining node does not know the group's members yet, and needs a snapshot before it can accept entries.
@@ -58,7 +61,7 @@ impl Node {
                 | MessageType::MsgHeartbeatResponse
                 | MessageType::MsgTimeoutNow,
             ) => {}
-            _ => return Err(unexpected),
+            _ => return Err(unexpected("this message type is not accepted from the network")),
         }
         if let Some(what) = fault_of(&message, &self.raw.raft) {
             return Err(MessageError::Unsound { from, what });
