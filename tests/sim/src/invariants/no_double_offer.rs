@@ -1,4 +1,4 @@
-//! `no-double-offer`: per agent and resource, offered + allocated + reserved elsewhere ≤ total.
+//! `no-double-offer`: an agent's offered and allocated resources together never exceed its total.
 //!
 //! The check uses the master's published view, not its internal state. At the end, all resources of an agent must be
 //! offered again: resources that are neither used nor offered have leaked.
