@@ -14,8 +14,8 @@ use mezzo_store::Store;
 use tonic::service::Routes;
 
 use super::{
-    Context, MAX_MESSAGE_BYTES, agent_link, allocation_service, endpoints, files, legacy_operator,
-    masters_service, operator, operator_service::OperatorService, scheduler_grpc, scheduler_http,
+    Context, agent_link, allocation_service, endpoints, files, legacy_operator, masters_service,
+    operator, operator_service::OperatorService, scheduler_grpc, scheduler_http,
     scheduler_service::SchedulerService,
 };
 
