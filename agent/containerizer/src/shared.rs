@@ -90,9 +90,9 @@ impl Shared {
         // Create the top directories of sandboxes and volumes now. A container's launch hides them with mounts, which
         // is possible only for directories that already exist.
         let is_confined = isolators.names().contains(&"confinement");
-        let volumes = config.volume_roots.iter().filter_map(VolumeRoot::managed_directory);
-        for path in volumes.chain([config.work_dir.join(SANDBOXES).as_path()]) {
-            if let Err(error) = create_top_directory(path, is_confined) {
+        let volumes = config.volume_roots.iter().map(VolumeRoot::volumes_directory);
+        for path in volumes.chain([config.work_dir.join(SANDBOXES)]) {
+            if let Err(error) = create_top_directory(&path, is_confined) {
                 tracing::warn!(?path, %error, "could not create a directory for sandboxes or volumes");
             }
         }

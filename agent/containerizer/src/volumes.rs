@@ -3,8 +3,10 @@
 //! | disk | location of a volume |
 //! |---|---|
 //! | the agent's own | `<work_dir>/volumes/roles/<role>/<persistence id>` |
-//! | PATH | the same below the disk's root |
-//! | MOUNT | the root itself |
+//! | PATH, MOUNT | the same below the disk's root |
+//!
+//! Mesos hands a task the root of a MOUNT disk. That directory would outlive the volume, with the ACLs that its tasks have set and
+//! the descriptors that they hold, and it would contain the directory of destroyed volumes.
 //!
 //! As in Mesos, a `/` in a role becomes a space, which no role contains. A destroyed volume is moved atomically to
 //! `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted agent finishes the
@@ -41,10 +43,8 @@ pub use self::visible::VolumeRoot;
 
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
-/// Directory for destroyed volumes: in a disk's `volumes`, or in the root of a MOUNT disk.
+/// Directory for destroyed volumes, in a disk's `volumes`.
 const REMOVED: &str = ".removed";
-/// Created by `mkfs` in the root of a file system.
-const LOST_AND_FOUND: &str = "lost+found";
 
 /// Failure to create or remove a volume.
 #[derive(Debug, thiserror::Error)]
@@ -90,8 +90,6 @@ pub(crate) struct VolumeLocation {
     pub(crate) path: PathBuf,
     /// The directory for destroyed volumes on the same disk.
     removed: PathBuf,
-    /// The volume is a whole file system, whose root cannot be moved.
-    mount: bool,
 }
 
 impl Volumes {
@@ -154,21 +152,12 @@ pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<VolumeLocation
     if role.len() > NAME_MAX {
         return Err(VolumeError::LongRole { role });
     }
-    let Some(root) = disk_root(work_dir, volume)? else {
-        let volumes = work_dir.join("volumes");
-        let path = volumes.join("roles").join(role).join(id);
-        return Ok(VolumeLocation { path, removed: volumes.join(REMOVED), mount: false });
-    };
-    match root {
-        (root, DiskKind::Mount) => {
-            Ok(VolumeLocation { removed: root.join(REMOVED), path: root, mount: true })
-        }
-        (root, _) => {
-            let volumes = root.join("volumes");
-            let path = volumes.join("roles").join(role).join(id);
-            Ok(VolumeLocation { path, removed: volumes.join(REMOVED), mount: false })
-        }
-    }
+    let root = disk_root(work_dir, volume)?.map_or_else(|| work_dir.to_owned(), |(root, _)| root);
+    let volumes = root.join("volumes");
+    Ok(VolumeLocation {
+        path: volumes.join("roles").join(role).join(id),
+        removed: volumes.join(REMOVED),
+    })
 }
 
 /// Returns the root of a resource's disk, or `None` for the work directory's disk.
@@ -193,30 +182,25 @@ fn disk_root(
 }
 
 fn removed_of_disk(work_dir: &Path, resource: &Resource) -> Option<PathBuf> {
-    let (root, kind) = disk_root(work_dir, resource).ok()??;
-    Some(match kind {
-        DiskKind::Mount => root.join(REMOVED),
-        _ => root.join("volumes").join(REMOVED),
-    })
+    let (root, _) = disk_root(work_dir, resource).ok()??;
+    Some(root.join("volumes").join(REMOVED))
 }
 
 fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     let path = &place.path;
     let failed = |source| VolumeError::Make { path: path.clone(), source };
-    if !place.mount {
-        if let Some(parent) = path.parent() {
-            fs::create_dir_all(parent).map_err(failed)?;
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent).map_err(failed)?;
+    }
+    // As with a sandbox, only the owner may access the volume.
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+            return Err(failed(error));
         }
-        // As with a sandbox, only the owner may access the volume.
-        match DirBuilder::new().mode(0o700).create(path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(failed(error));
-            }
-            _ => {}
-        }
+        _ => {}
     }
     // An empty directory is fine: the agent may have stopped while creating this volume.
-    if entries(path).map_err(failed)?.next().is_some() {
+    if !is_empty(path).map_err(failed)? {
         return Err(VolumeError::Occupied { path: path.clone() });
     }
     // Sync the parents too, so that the new entries survive a power loss.
@@ -229,17 +213,12 @@ fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     Ok(())
 }
 
-/// Lists a volume's contents, without `.removed` and `lost+found`.
-fn entries(path: &Path) -> io::Result<impl Iterator<Item = io::Result<PathBuf>>> {
+fn is_empty(path: &Path) -> io::Result<bool> {
     // Reject a symbolic link in place of the volume.
     if !fs::symlink_metadata(path)?.is_dir() {
         return Err(Errno::ENOTDIR.into());
     }
-    let own = |path: &io::Result<PathBuf>| {
-        let name = path.as_ref().ok().and_then(|path| path.file_name());
-        !name.is_some_and(|name| name == REMOVED || name == LOST_AND_FOUND)
-    };
-    Ok(fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path())).filter(own))
+    Ok(fs::read_dir(path)?.next().is_none())
 }
 
 fn move_away(place: &VolumeLocation) -> Result<(), VolumeError> {
@@ -251,13 +230,7 @@ fn move_away(place: &VolumeLocation) -> Result<(), VolumeError> {
         Ok(_) => {}
     }
     fs::create_dir_all(&place.removed).map_err(failed)?;
-    if place.mount {
-        for entry in entries(path).map_err(failed)? {
-            rename_into(&entry.map_err(failed)?, &place.removed).map_err(failed)?;
-        }
-    } else {
-        rename_into(path, &place.removed).map_err(failed)?;
-    }
+    rename_into(path, &place.removed).map_err(failed)?;
     // Sync both directories, so that the move survives a power loss.
     sync(&place.removed).and_then(|()| path.parent().map_or(Ok(()), sync)).map_err(failed)
 }
@@ -351,21 +324,41 @@ mod tests {
         assert!(disk.path().join("volumes/roles/web/v").is_dir());
         volumes.remove(&path);
         assert!(!disk.path().join("volumes/roles/web/v").exists());
-
-        let disk = tempfile::tempdir().unwrap();
-        let root = disk.path().display();
-        let source = format!(r#""source": {{"type": "MOUNT", "mount": {{"root": "{root}"}}}},"#);
-        let mount = Resources::from(volume("web", "v", &source));
-        fs::create_dir(disk.path().join("lost+found")).unwrap();
-        volumes.make(&mount).unwrap();
-        fs::write(disk.path().join("data"), "mine").unwrap();
-        assert!(volumes.make(&mount).is_err(), "it is occupied");
-        volumes.remove(&mount);
-        deleted(&disk.path().join(".removed"));
-        assert!(disk.path().join("lost+found").exists() && !disk.path().join("data").exists());
         let none = r#""source": {"type": "PATH"},"#;
         let error = volumes.make(&volume("web", "v", none).into()).unwrap_err().to_string();
         assert!(error.contains("has no 'root'"), "{error}");
+    }
+
+    /// Regression test: a task's link named `.removed` made the agent delete files anywhere. A task could also keep a
+    /// descriptor of its destroyed volume, and read the next volume on the disk.
+    #[test]
+    fn volume_on_a_mount_disk_leaves_nothing_to_the_next_volume() {
+        let [work, disk, victim] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        fs::write(victim.path().join("precious"), "x").unwrap();
+        let volumes = Volumes::start(work.path(), &Resources::new());
+        let source = format!(
+            r#""source": {{"type": "MOUNT", "mount": {{"root": "{}"}}}},"#,
+            disk.path().display()
+        );
+        let resource = volume("web", "v", &source);
+        let (path, mount) =
+            (place(work.path(), &resource).unwrap().path, Resources::from(resource));
+        volumes.make(&mount).unwrap();
+        let kept = File::open(&path).unwrap();
+        std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
+
+        volumes.remove(&mount);
+        deleted(&disk.path().join("volumes/.removed"));
+        assert!(victim.path().join("precious").exists());
+        volumes.make(&mount).unwrap();
+        fs::write(path.join("secret"), "x").unwrap();
+        nix::fcntl::openat(
+            &kept,
+            "secret",
+            nix::fcntl::OFlag::O_RDONLY,
+            nix::sys::stat::Mode::empty(),
+        )
+        .unwrap_err();
     }
 
     #[test]

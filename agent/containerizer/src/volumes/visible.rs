@@ -11,14 +11,14 @@ use super::{VolumeError, disk_root, place};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeRoot {
     path: PathBuf,
-    /// The directory itself is a volume: the root of a MOUNT disk.
-    is_volume: bool,
+    /// The directory is the root of a MOUNT disk, of which tasks see only their volume.
+    is_whole_disk: bool,
 }
 
 impl VolumeRoot {
     /// Returns the directory that holds the volumes on the disk of the work directory.
     pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
-        VolumeRoot { path: work_dir.join("volumes"), is_volume: false }
+        VolumeRoot { path: work_dir.join("volumes"), is_whole_disk: false }
     }
 
     /// Returns the directories that hold volumes, for all disks in the agent's resources.
@@ -26,8 +26,10 @@ impl VolumeRoot {
         let mut all = vec![VolumeRoot::own(work_dir)];
         for resource in resources.iter() {
             let root = match disk_root(work_dir, resource) {
-                Ok(Some((path, DiskKind::Mount))) => VolumeRoot { path, is_volume: true },
-                Ok(Some((path, _))) => VolumeRoot { path: path.join("volumes"), is_volume: false },
+                Ok(Some((path, DiskKind::Mount))) => VolumeRoot { path, is_whole_disk: true },
+                Ok(Some((path, _))) => {
+                    VolumeRoot { path: path.join("volumes"), is_whole_disk: false }
+                }
                 Ok(None) | Err(_) => continue,
             };
             // Skip a disk's directory if it contains the work directory. Hiding it from containers would hide their
@@ -43,9 +45,9 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Returns the directory, unless it is the root of a MOUNT disk, which the operator has created.
-    pub(crate) fn managed_directory(&self) -> Option<&Path> {
-        (!self.is_volume).then_some(&self.path)
+    /// Returns the disk's directory `volumes`, which belongs to the agent.
+    pub(crate) fn volumes_directory(&self) -> PathBuf {
+        if self.is_whole_disk { self.path.join("volumes") } else { self.path.clone() }
     }
 }
 
@@ -110,7 +112,7 @@ mod tests {
             resources(&format!("{source}{}", if source.is_empty() { "" } else { "," }), VOLUME)
         };
         assert_eq!(seen(&own("")), [PathBuf::from("/work/volumes/roles/web/v")]);
-        assert_eq!(seen(&own(mount)), [PathBuf::from("/disk1")]);
+        assert_eq!(seen(&own(mount)), [PathBuf::from("/disk1/volumes/roles/web/v")]);
         assert_eq!(seen(&own(path)), [PathBuf::from("/disk2/volumes/roles/web/v")]);
     }
 }
