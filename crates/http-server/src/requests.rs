@@ -85,20 +85,21 @@ impl<S> Drop for Requests<S> {
 /// still process the data already received, unless the connection is unauthenticated. `is_unauthenticated` returns
 /// whether required authentication is still missing.
 pub(crate) async fn with_requests<F: Future + Unpin>(
-    mut serving: F,
+    serving: F,
     new: NewRequests,
     is_unauthenticated: impl Fn() -> bool,
 ) -> F::Output {
     let mut requests = Requests { new, running: FuturesUnordered::new(), is_unauthenticated };
-    let mut ended = None;
+    let (mut serving, mut ended) = (Some(serving), None);
     poll_fn(move |context| {
         let mut allowed = BEGIN_PER_TURN;
         // Poll the requests first, so that the connection sends their output in this poll.
         requests.poll(context, &mut allowed);
-        if ended.is_none() {
+        if let Some(connection) = &mut serving {
             let was_unauthenticated = (requests.is_unauthenticated)();
-            if let Poll::Ready(output) = Pin::new(&mut serving).poll(context) {
-                ended = Some(output);
+            if let Poll::Ready(output) = Pin::new(connection).poll(context) {
+                // Drop the connection now. After some I/O errors, its streams end only when it is dropped.
+                (serving, ended) = (None, Some(output));
             }
             requests.poll(context, &mut allowed);
             if was_unauthenticated && !(requests.is_unauthenticated)() {
@@ -203,6 +204,20 @@ mod tests {
         let serving = std::future::ready("the peer hung up");
         assert_eq!(with_requests(serving, new, || false).await, "the peer hung up");
         assert_eq!(read.load(Ordering::Relaxed), 3 * BEGIN_PER_TURN);
+    }
+
+    /// Regression test: a master kept the subscription and the offers of a framework whose connection had failed.
+    #[test]
+    fn drops_an_ended_connection_that_a_request_waits_for() {
+        let (new, (alive, dropped)) =
+            (NewRequests::default(), tokio::sync::oneshot::channel::<()>());
+        new.execute(async move { _ = dropped.await });
+        let serving = poll_fn(move |_| {
+            let _held = &alive;
+            Poll::Ready(())
+        });
+        let served = std::pin::pin!(with_requests(serving, new, || false));
+        assert!(served.poll(&mut Context::from_waker(std::task::Waker::noop())).is_ready());
     }
 
     #[test]

@@ -131,7 +131,8 @@ pub async fn serve(
             });
             let requests = NewRequests::default();
             let builder = builder(limits.peer, requests.clone());
-            let serving = pin!(builder.serve_connection(TokioIo::new(connection), service));
+            // Box the connection, so that `with_requests` owns it and can drop it.
+            let serving = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
             let is_unauthenticated = || admitted.is_unauthenticated();
             let serving = pin!(with_requests(serving, requests, is_unauthenticated));
             let mut serving = pin!(share_threads(serving, priority));
