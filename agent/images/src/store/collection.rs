@@ -104,7 +104,7 @@ impl ImageStore {
 
         let missing_bytes = missing_bytes()?;
         let mut removal = Removal::new(self);
-        removal.largest_in_memory();
+        removal.largest_in_memory(excluded);
         removal.least_recently_used(missing_bytes, excluded);
         let removed = removal.finish()?;
         Ok(Pruned { images: removed.images, bytes: leftovers.bytes + removed.bytes })

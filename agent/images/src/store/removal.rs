@@ -8,7 +8,7 @@ use std::sync::{Arc, MutexGuard};
 use mezzo_store::Batch;
 
 use super::blobs::Origin;
-use super::index::{Index, is_leased, now_micros};
+use super::index::{ImageEntry, Index, is_leased, now_micros};
 use super::paths::{Partial, Paths, delete, sync_directory};
 use super::records::{FILES, IMAGES, LAYERS, USES};
 use super::{ImageStore, Pruned, StoreError};
@@ -75,19 +75,17 @@ impl Removal<'_> {
 
     /// Removes unused images until their total memory is within [`UNUSED_BYTES_MAX`]. The largest images go first, so
     /// that one tenant cannot evict other tenants' images by pulling images with huge configurations.
-    pub(super) fn largest_in_memory(&mut self) {
-        let unused = self
-            .index
-            .images
-            .values()
-            .map(|entry| &entry.content)
-            .filter(|content| !is_leased(content));
-        let mut bytes: usize = unused.clone().map(|content| content.memory_bytes).sum();
+    /// Excluded images count towards the total, but are never removed.
+    pub(super) fn largest_in_memory(&mut self, excluded: &[Reference]) {
+        let contents = self.index.images.values().map(|entry| &entry.content);
+        let unused = contents.filter(|content| !is_leased(content));
+        let mut bytes: usize = unused.map(|content| content.memory_bytes).sum();
         if bytes <= UNUSED_BYTES_MAX {
             return;
         }
+        let images = self.removable_images(excluded);
         let mut candidates = BinaryHeap::from_iter(
-            unused.map(|content| (content.memory_bytes, content.key.clone())),
+            images.map(|(key, entry)| (entry.content.memory_bytes, key.clone())),
         );
         while bytes > UNUSED_BYTES_MAX
             && let Some((size, key)) = candidates.pop()
@@ -97,24 +95,33 @@ impl Removal<'_> {
         }
     }
 
-    pub(super) fn least_recently_used(&mut self, missing_bytes: u64, excluded: &[Reference]) {
-        let Index { images, files, .. } = &*self.index;
-        if missing_bytes == 0 && images.len() <= IMAGES_MAX && files.len() <= FILES_MAX {
-            return;
-        }
+    /// Returns the images that have no lease, and that neither the configuration nor `excluded` protects.
+    fn removable_images(
+        &mut self,
+        excluded: &[Reference],
+    ) -> impl Iterator<Item = (&ImageKey, &ImageEntry)> {
         let excluded = self.store.excluded.iter().chain(excluded);
         let excluded =
             excluded.filter_map(|image| Some(self.index.find(image)?.content.key.clone()));
         let excluded = Vec::from_iter(excluded);
         let images = self.index.images.iter();
-        let images = images
-            .filter(|(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
-            .map(|(key, entry)| (entry.last_used_micros, Candidate::Image(key.clone())));
+        images.filter(move |(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
+    }
+
+    pub(super) fn least_recently_used(&mut self, missing_bytes: u64, excluded: &[Reference]) {
+        let Index { images, files, .. } = &*self.index;
+        if missing_bytes == 0 && images.len() <= IMAGES_MAX && files.len() <= FILES_MAX {
+            return;
+        }
+        let images = self.removable_images(excluded);
+        let mut candidates = Vec::from_iter(
+            images.map(|(key, entry)| (entry.last_used_micros, Candidate::Image(key.clone()))),
+        );
         let files = self.index.files.iter();
         let files = files
             .filter(|(_, entry)| !entry.file.is_leased())
             .map(|(key, entry)| (entry.last_used_micros, Candidate::File(*key)));
-        let mut candidates = Vec::from_iter(images.chain(files));
+        candidates.extend(files);
         candidates.sort_by_key(|(last_used_micros, _)| *last_used_micros);
         for (_, candidate) in candidates {
             let is_short = self.removed.bytes < missing_bytes;

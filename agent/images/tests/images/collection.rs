@@ -243,3 +243,28 @@ async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let names = repositories(&agent);
     assert!(names.len() < 95 && names.contains(&"typical".to_owned()), "{names:?}");
 }
+
+#[tokio::test]
+async fn memory_limit_keeps_excluded_images() {
+    let registry = Registry::start();
+    let agent = Agent::with(|config| {
+        config.default_registry = registry.host();
+        config.excluded_images = vec!["excluded".to_owned()];
+    });
+    let inflated = |bytes| {
+        let ballast = "x".repeat(bytes);
+        TestImage::of_files(&[
+            ("etc/passwd", ballast.as_bytes()),
+            ("etc/group", ballast.as_bytes()),
+        ])
+        .configure(|config| config["config"] = json!({"Env": [ballast]}))
+    };
+    // The excluded image is the largest, so it would be removed first.
+    agent.pull(&registry.push("excluded", &inflated(260_000))).await.unwrap();
+    let smaller = inflated(250_000);
+    for number in 0..95 {
+        agent.load(&format!("inflated-{number}"), &smaller).await.unwrap();
+    }
+    let names = repositories(&agent);
+    assert!(names.len() < 95 && names.contains(&"excluded".to_owned()), "{names:?}");
+}
