@@ -27,6 +27,7 @@
 
 mod bpf;
 mod capabilities;
+mod descriptor;
 mod exec;
 mod file_access;
 mod fork;

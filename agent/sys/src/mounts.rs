@@ -2,8 +2,10 @@
 
 use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null;
+
+use crate::descriptor::owned;
 
 const AT_RECURSIVE: libc::c_int = 0x8000;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x4;
@@ -57,18 +59,6 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
             FSMOUNT_CLOEXEC,
             libc::MOUNT_ATTR_NOSUID,
         ))
-    }
-}
-
-/// Converts the result of a system call that returns a descriptor.
-///
-/// # Safety
-/// `result` must be negative, or a new descriptor without another owner.
-unsafe fn owned(result: libc::c_long) -> io::Result<OwnedFd> {
-    match libc::c_int::try_from(result) {
-        // SAFETY: guaranteed by the caller.
-        Ok(descriptor) if descriptor >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),
-        _ => Err(io::Error::last_os_error()),
     }
 }
 

@@ -1,7 +1,9 @@
 //! Sockets in the network namespace of another process.
 
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+
+use crate::descriptor::owned;
 
 /// Creates a TCP socket in the network namespace of the process `pidfd`. The socket stays in that namespace when used
 /// from any thread.
@@ -19,11 +21,8 @@ pub fn tcp_socket_beside(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedF
             let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
             // SAFETY: takes no pointers.
             let number = unsafe { libc::socket(family, kind, 0) };
-            if number < 0 {
-                return Err(io::Error::last_os_error());
-            }
             // SAFETY: `socket` has just created this descriptor, so it has no other owner.
-            Ok(unsafe { OwnedFd::from_raw_fd(number) })
+            unsafe { owned(number.into()) }
         })?;
         socket.join().unwrap_or_else(|_| {
             Err(io::Error::other(

@@ -1,10 +1,11 @@
 //! Process handles that are safe against pid reuse.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use crate::descriptor::owned;
 use crate::process::start_time;
 
 /// A descriptor of a process, child or not. It becomes readable (poll, epoll) when the process ends.
@@ -16,12 +17,8 @@ impl PidFd {
     pub fn open(pid: i32) -> io::Result<PidFd> {
         // SAFETY: takes no pointers.
         let number = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-        let number = RawFd::try_from(number).map_err(io::Error::other)?;
-        if number < 0 {
-            return Err(io::Error::last_os_error());
-        }
         // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other owner.
-        Ok(PidFd(unsafe { OwnedFd::from_raw_fd(number) }))
+        unsafe { owned(number) }.map(PidFd)
     }
 
     /// Opens the process with this pid and start time. Returns `None` if it is gone; a zombie still exists.

@@ -13,7 +13,7 @@ use crate::budget::{Budget, Charge};
 use crate::limits::Limits;
 
 /// Size of the message prefix: the compression flag and the length.
-const HEADER: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// A body that fails if the first message or a partial message times out, or if the memory budget is exhausted.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Frames<B = Incoming> {
 /// The position in the current message.
 #[derive(Debug, Default)]
 struct Progress {
-    header: [u8; HEADER],
+    header: [u8; PREFIX_BYTES],
     /// Number of header bytes received.
     filled: usize,
     /// Number of message bytes still to come after a complete header.
@@ -54,13 +54,13 @@ impl<B> Frames<B> {
             let new = || Arrival::new(self.limits.body, self.budget.clone());
             let arrival = self.arrival.get_or_insert_with(new);
             let progress = &mut self.progress;
-            if progress.filled < HEADER {
-                let part = bytes.len().min(HEADER - progress.filled);
+            if progress.filled < PREFIX_BYTES {
+                let part = bytes.len().min(PREFIX_BYTES - progress.filled);
                 let (header, rest) = bytes.split_at(part);
                 progress.header[progress.filled..][..part].copy_from_slice(header);
                 progress.filled += part;
                 bytes = rest;
-                if progress.filled < HEADER {
+                if progress.filled < PREFIX_BYTES {
                     break;
                 }
                 let [_, length @ ..] = progress.header;

@@ -14,12 +14,10 @@ use http_body_util::BodyExt;
 use tonic::Status;
 
 use crate::connection_limiter::lock;
+use crate::frames::PREFIX_BYTES;
 
 /// Size limit of requests to the reflection and health services, which tonic reads itself. They contain only a name.
 pub const SMALL_MESSAGE_BYTES: usize = 4096;
-
-/// Size of the message prefix: the compression flag and the length.
-const PREFIX_BYTES: usize = 5;
 
 /// A request body on its way past tonic, in the request's extensions.
 #[derive(Clone)]
