@@ -21,7 +21,7 @@ pub(crate) struct Identity {
     last_launch: LaunchPosition,
 }
 
-/// How the agent starts, compared with the previous run that wrote the checkpoint.
+/// The kind of start of the agent, relative to the previous run that wrote the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Startup {
     /// The agent joins the cluster under a new id. Any task records in the checkpoint belong to an earlier agent id.

@@ -27,7 +27,7 @@ pub(super) struct Isolated {
     sandbox: Sandbox,
 }
 
-/// Has the launcher start the container's command. Blocks for a moment, and waits if an isolator waits.
+/// Asks the launcher to start the container's command. Blocks for a moment, and waits if an isolator waits.
 pub(super) async fn start(
     shared: &Shared,
     Isolated { container, plan, sandbox }: Isolated,
