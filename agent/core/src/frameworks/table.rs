@@ -125,8 +125,13 @@ impl Frameworks {
     }
 
     /// Checks that new tasks of this size fit into the framework's share of the memory.
-    pub(crate) fn check_memory(&self, id: &FrameworkId, bytes: usize) -> Result<(), String> {
-        if self.memory.fits(id, bytes) {
+    pub(crate) fn check_memory(
+        &self,
+        id: &FrameworkId,
+        info: &v1::FrameworkInfo,
+        bytes: usize,
+    ) -> Result<(), String> {
+        if self.memory.fits(id, bytes) || self.fits_share_of_principal(id, info, bytes) {
             return Ok(());
         }
         Err(format!(
@@ -136,6 +141,22 @@ impl Frameworks {
             self.memory.of(id) >> 20,
             bytes.div_ceil(1024)
         ))
+    }
+
+    /// Returns whether the framework's principal stays within an equal share of all principals. Without this share, a principal with
+    /// hundreds of frameworks would shrink the share of every other framework to a few tasks.
+    fn fits_share_of_principal(
+        &self,
+        id: &FrameworkId,
+        info: &v1::FrameworkInfo,
+        bytes: usize,
+    ) -> bool {
+        let mut by_principal = BTreeMap::from([(&info.principal, bytes)]);
+        for (id, framework) in &self.by_id {
+            *by_principal.entry(&framework.info.principal).or_default() += self.memory.of(id);
+        }
+        self.memory.of(id) + bytes <= FRAMEWORK_BYTES_MAX
+            && by_principal[&info.principal] <= ALL_BYTES_MAX / by_principal.len()
     }
 
     /// Checks that a framework may add `count` tasks and executors to the agent, which holds at most `MEMBERS_MAX`. The

@@ -138,7 +138,7 @@ impl Core {
     ) -> Result<(), Failure> {
         self.updates
             .check_capacity(framework)
-            .and_then(|()| self.frameworks.check_memory(framework, bytes))
+            .and_then(|()| self.frameworks.check_memory(framework, info, bytes))
             .and_then(|()| self.frameworks.check_count(info, count))
             .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
     }
@@ -153,7 +153,7 @@ impl Core {
         failure: &Failure,
         mut changes: Vec<Change>,
     ) {
-        task.shrink(|bytes| self.frameworks.check_memory(&key.0, bytes).is_ok());
+        task.shrink(|bytes| self.frameworks.check_memory(&key.0, &framework, bytes).is_ok());
         let may_stay = self.frameworks.check_count(&framework, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
         let status = self.failure_status(now, key, failure);

@@ -216,3 +216,24 @@ fn limits_number_of_tasks_per_principal() {
     assert!(world.transcript().contains("launch t as nobody"));
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
 }
+
+/// Regression test: one principal's many frameworks shrank the memory share of another principal's framework to a few tasks.
+#[test]
+fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
+    let of = |principal: &str, id: &str| v1::FrameworkInfo {
+        principal: Some(principal.into()),
+        ..owner(id)
+    };
+    let large = |id: &str| v1::TaskInfo { name: "x".repeat(3_000_000), ..task(id) };
+    let mut world = World::registered();
+    for id in (0..400).map(|id| id.to_string()) {
+        let task = if id.len() < 3 { large(&id) } else { task(&id) };
+        world.run_unchecked(&task, of("greedy", &id), false);
+    }
+    assert!(
+        world.effects.iter().any(|effect| super::super::update(effect).is_some()),
+        "the memory should be used up"
+    );
+    world.run_unchecked(&large("t"), of("other", "z"), false);
+    assert!(world.transcript().contains("launch t as nobody"));
+}
