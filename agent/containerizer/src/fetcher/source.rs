@@ -108,16 +108,20 @@ impl Checksum {
     }
 }
 
-/// Returns the URI without any user name and password, for use in messages and logs.
+/// Number of characters of a URI that a message shows.
+const SHOWN_CHARS_MAX: usize = 300;
+
+/// Returns the start of the URI for messages and logs. Omits the user name, the password and the query, which may hold a signature.
 pub(super) fn redacted(uri: &str) -> String {
-    let Some((scheme, rest)) = uri.split_once("://") else {
-        return uri.to_owned();
-    };
-    let authority_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-    match rest[..authority_end].rfind('@') {
-        Some(at) => format!("{scheme}://{}", &rest[at + 1..]),
+    let shown = match uri.split_once("://") {
         None => uri.to_owned(),
-    }
+        Some((scheme, rest)) => {
+            let authority_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
+            let host_start = rest[..authority_end].rfind('@').map_or(0, |at| at + 1);
+            format!("{scheme}://{}", rest[host_start..].split('?').next().unwrap_or_default())
+        }
+    };
+    shown.chars().take(SHOWN_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -199,5 +203,7 @@ mod tests {
         assert_eq!(redacted("http://u:p@h/x@y"), "http://h/x@y");
         assert_eq!(redacted("http://h/x@y"), "http://h/x@y");
         assert_eq!(redacted("/a@b"), "/a@b");
+        assert_eq!(redacted("http://h/x?signature=1"), "http://h/x");
+        assert_eq!(redacted(&"/x".repeat(1000)).len(), SHOWN_CHARS_MAX);
     }
 }
