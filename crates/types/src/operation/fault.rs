@@ -70,6 +70,10 @@ pub enum OperationFault {
     )]
     HostPath { field: &'static str, resource: String },
     #[error(
+        "'{field}' has {resource} with 'disk.volume.source' or 'disk.volume.image': leave both unset"
+    )]
+    MountSource { field: &'static str, resource: String },
+    #[error(
         "'{field}' has {resource} whose 'disk.volume.container_path' is '{path}', which {rule}"
     )]
     ContainerPath { field: &'static str, resource: String, path: String, rule: &'static str },

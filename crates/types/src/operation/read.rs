@@ -167,6 +167,10 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
         if mount.host_path.is_some() {
             return Err(Fault::HostPath { field, resource: resource() });
         }
+        // These fields have no effect here, and a secret in them would be stored and shown with the resource.
+        if mount.source.is_some() || mount.image.is_some() {
+            return Err(Fault::MountSource { field, resource: resource() });
+        }
         if let Err(rule) = validate_container_path(&mount.container_path) {
             let path = mount.container_path.clone();
             return Err(Fault::ContainerPath { field, resource: resource(), path, rule });

@@ -246,6 +246,10 @@ fn each_rule_has_its_error_message() {
             ),
         ),
         (
+            create(&volume("d", r#", "source": {"type": "SECRET"}"#)),
+            format!("'create.volumes' has {shown} with 'disk.volume.source' or 'disk.volume.image': leave both unset"),
+        ),
+        (
             create(&volume("d", "").replace("RW", "RO")),
             format!(
                 "'create.volumes' has {shown} with 'disk.volume.mode' RO: the mode must be RW"

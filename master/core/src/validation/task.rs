@@ -245,6 +245,11 @@ fn volume(who: &str, resource: &v1::Resource) -> Result<(), String> {
             "{who} uses the persistent volume '{volume}' with 'disk.volume.host_path': omit it, because the agent \
              chooses the host path"
         )),
+        (Some(volume), Some(mount)) if mount.source.is_some() || mount.image.is_some() => {
+            Err(format!(
+                "{who} uses the persistent volume '{volume}' with 'disk.volume.source' or 'disk.volume.image': omit both"
+            ))
+        }
         (Some(volume), Some(mount)) => mezzo_types::validate_container_path(&mount.container_path)
             .map_err(|rule| {
                 format!(
