@@ -405,7 +405,7 @@ fn reregistration_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text).map_err(|error| error.to_string())?;
     if timeout > REREGISTRATION_MAX {
         return Err(format!(
-            "{text} is too long; must be at most {}",
+            "the timeout must be at most {}, but is {text}",
             format_duration(REREGISTRATION_MAX)
         ));
     }

@@ -49,7 +49,10 @@ const REMOVED: &str = ".removed";
 /// Failure to create or remove a volume.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    #[error("{volume} is not a persistent volume on a disk of the agent")]
+    #[error(
+        "{volume} is not a valid persistent volume: it needs a persistence id, a reservation, and \
+         the agent's default disk, a PATH disk or a MOUNT disk"
+    )]
     NoVolume { volume: String },
     #[error(
         "the {kind} disk of volume {volume} has no 'root' directory; set it in the agent's \

@@ -67,7 +67,8 @@ impl Leases {
     }
 }
 
-/// Revokes the oldest slow leases until the rest hold at most `bytes`. `alive` is ordered by start time.
+/// Aborts slow responses, oldest first, until the remaining slow responses hold at most `bytes` of memory. A response
+/// is slow once it has been in progress for the duration `fast`. `alive` is ordered by start time.
 fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
     let slow: Vec<Arc<Lease>> = alive
         .iter()

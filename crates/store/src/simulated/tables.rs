@@ -1,4 +1,4 @@
-//! Families of ordered keys, in memory.
+//! In-memory replacement for RocksDB's column families: one sorted key-value map per column family.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -105,7 +105,8 @@ impl Master {
             };
             let Some(next) = offers.iter().position(helps) else {
                 return Err(format!(
-                    "{error}; any other matching resources of the agent are in use"
+                    "{error}; this call cannot take resources that are in use by tasks or \
+                     executors: stop those tasks and executors, or request less"
                 ));
             };
             let offer = offers.swap_remove(next);

@@ -644,7 +644,7 @@ fn invalid_operator_operations_get_specific_errors() {
     rig.cluster.launch(rig.stream, &rig.id.clone(), &[&offer], tasks);
     let in_use = refused(&mut rig, &agent, reserve("cpus:2"));
     assert_eq!(in_use.http_code(), 409);
-    assert!(in_use.to_string().contains("resources of the agent are in use"), "{in_use}");
+    assert!(in_use.to_string().contains("in use by tasks or executors"), "{in_use}");
     let mut allocated = reserve("cpus:1");
     if let Some(reserve) = &mut allocated.reserve {
         reserve.resources[0].allocation_info =
