@@ -52,7 +52,7 @@ pub(super) const ROOT: NodeId = NodeId(0);
 /// with a subrole.
 const OWN: &str = ".";
 /// Spacing of `place`, the integer that sorts sibling nodes by name. A new node whose name sorts first or last is put
-/// this far from its neighbour, which leaves room for later nodes in between.
+/// at most this far from its neighbour, which leaves room for later nodes in between.
 const STEP: u64 = 1 << 32;
 /// Minimum spacing of sort keys (`place`) after renumbering: if `make_room` renumbers n sibling nodes, it leaves at
 /// least n * `GAP` between them.
@@ -360,23 +360,27 @@ impl RoleTree {
 
     /// Returns a sort key for a new child, between the keys of its neighbours by name.
     fn place(&mut self, parent: NodeId, name: &str) -> u64 {
+        if let Some(place) = self.free_place(parent, name) {
+            return place;
+        }
+        self.make_room(parent, name);
+        self.free_place(parent, name).expect("`make_room` should leave a gap of at least `GAP`")
+    }
+
+    /// Returns an unused sort key for `name`, or `None` if the keys of its neighbours leave no room.
+    fn free_place(&self, parent: NodeId, name: &str) -> Option<u64> {
         let children = &self.nodes[parent.at()].children;
         let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.at()].place);
         let before =
             place(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
         let after =
             place(children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next());
-        let free = match (before, after) {
-            (None, None) => Some(u64::MAX / 2),
-            (Some(before), None) => before.checked_add(STEP),
-            (None, Some(after)) => after.checked_sub(STEP),
-            (Some(before), Some(after)) => {
-                Some(before + (after - before) / 2).filter(|middle| *middle != before)
-            }
-        };
-        free.unwrap_or_else(|| {
-            self.make_room(parent, name);
-            self.place(parent, name)
+        let (low, high) = (before.unwrap_or(0), after.unwrap_or(u64::MAX));
+        let half = (high - low) / 2;
+        (half > 0).then(|| match (before, after) {
+            (Some(_), None) => low + half.min(STEP),
+            (None, Some(_)) => high - half.min(STEP),
+            _ => low + half,
         })
     }
 
@@ -461,6 +465,26 @@ mod tests {
             let places = tree.nodes[0].children.values().map(|child| tree.nodes[child.at()].place);
             assert!(places.is_sorted_by(|one, next| one < next));
             assert!(tree.moved < 20 * ROLES, "{} moves", tree.moved);
+        }
+    }
+
+    /// Regression test: renumbering can move the outermost sort keys closer than `STEP` to the ends of their range. A
+    /// role that sorted first or last then found no key, and the master ended with a stack overflow.
+    #[test]
+    fn first_and_last_roles_find_a_sort_key_after_renumbering() {
+        const ROLES: usize = 2_000;
+        for names in [Vec::from_iter(0..ROLES), Vec::from_iter((0..ROLES).rev())] {
+            let mut tree = RoleTree::new(BTreeSet::new(), Sorter::Fair, Sorter::Fair);
+            tree.role("b");
+            tree.role("y");
+            for number in names {
+                tree.role(&format!("m{number:06}"));
+                let outermost = [tree.role("a"), tree.role("z")];
+                let children = tree.nodes[0].children.values();
+                let places = children.map(|child| tree.nodes[child.at()].place);
+                assert!(places.is_sorted_by(|one, next| one < next));
+                outermost.into_iter().for_each(|role| tree.prune(role));
+            }
         }
     }
 }
