@@ -20,6 +20,7 @@ pub(crate) struct Election {
     term: u64,
     /// Ticks until an early campaign, if one is scheduled. The node campaigns then only if it still has no leader.
     hurried_ticks: Option<usize>,
+    timeouts_without_leader: u32,
 }
 
 impl Election {
@@ -30,13 +31,14 @@ impl Election {
             timeout_ticks: 0,
             term: 0,
             hurried_ticks: None,
+            timeouts_without_leader: 0,
         };
         election.draw();
         election
     }
 
     /// Draws the next election timeout at random from `base_ticks..2 * base_ticks`.
-    pub fn draw(&mut self) {
+    fn draw(&mut self) {
         self.timeout_ticks = self.base_ticks + self.draw_below(self.base_ticks);
     }
 
@@ -54,6 +56,22 @@ impl Election {
             self.term = term;
             self.draw();
         }
+    }
+
+    /// Returns how often the timer has expired since [`Election::note_leader`] was last called.
+    pub fn timeouts_without_leader(&self) -> u32 {
+        self.timeouts_without_leader
+    }
+
+    /// Records that the group has a leader, which may be this node.
+    pub fn note_leader(&mut self) {
+        self.timeouts_without_leader = 0;
+    }
+
+    /// Counts a timeout and draws the next one.
+    pub fn restart(&mut self) {
+        self.timeouts_without_leader = self.timeouts_without_leader.saturating_add(1);
+        self.draw();
     }
 
     pub fn hurry(&mut self, ticks: usize) {

@@ -24,7 +24,7 @@ pub enum LogEvent {
 
     /// The proposal with this token may or may not be committed. Either a snapshot was installed
     /// ([`LogEvent::Restored`]), and the application must look for the proposal's effect in the restored state, or this
-    /// node was removed ([`LogEvent::Removed`]).
+    /// node was removed ([`LogEvent::Removed`]), or it has had no leader for 32 election timeouts.
     Uncertain { token: u64 },
 
     /// A linearizable read is ready. `index` covers every write acknowledged before the call to

@@ -100,7 +100,7 @@ impl Node {
         let has_leader = self.raw.raft.leader_id != raft::INVALID_ID;
         if self.election.tick(self.raw.raft.election_elapsed, has_leader) {
             self.raw.raft.election_elapsed = 0;
-            self.election.draw();
+            self.election.restart();
             match self.config.campaigns {
                 Campaigns::OnItsOwn => self.campaign()?,
                 // Forget the leader, so that the application is notified and this node can vote for another candidate.

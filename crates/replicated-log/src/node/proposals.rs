@@ -12,6 +12,9 @@ use crate::queue::Proposal;
 pub(super) const UNCOMMITTED_BYTES: u64 = 128 << 20;
 const UNCOMMITTED_PROPOSALS: usize = 1 << 18;
 
+/// Number of consecutive election timeouts after which a former leader stops waiting for the outcome of its proposals.
+const ABANDON_AFTER_TIMEOUTS: u32 = 32;
+
 impl Node {
     /// Like [`Node::propose_all`], for a single proposal.
     #[cfg(test)]
@@ -50,9 +53,13 @@ impl Node {
         }
     }
 
-    /// Reports pending proposals as uncertain if this node was removed, because it will never learn their outcome.
+    /// Reports pending proposals as uncertain if this node may never learn their outcome: it was removed, or it has
+    /// had no leader for a long time. A node that was removed during a partition is not told, so it only sees the latter.
     pub(super) fn abandon_proposals(&mut self, emit: Emit<'_>) {
-        if self.told_removed {
+        if self.leader().is_some() {
+            self.election.note_leader();
+        }
+        if self.told_removed || self.election.timeouts_without_leader() >= ABANDON_AFTER_TIMEOUTS {
             for token in self.pending.forget_to(u64::MAX) {
                 emit(Effect::Tell(LogEvent::Uncertain { token }));
             }

@@ -79,6 +79,28 @@ fn removed_member_answers_pending_proposal() {
     world.settle();
 }
 
+/// Regression test for seed 252802697.
+#[test]
+fn leader_removed_during_partition_answers_pending_proposal() {
+    let mut world = World::scenario(3, 1000, Disks::Sound);
+    let former = world.leader();
+    world.isolate(former);
+    let token = world.write(former);
+    let successor = |world: &World| world.leaders().into_iter().find(|id| *id != former);
+    world.run_until("another master is elected", |world| successor(world).is_some());
+    let successor = successor(&world).expect("another master should lead");
+    world.run_ticks(2);
+    world.change(successor, MembershipChange::Remove(former));
+    world.run_until("the former leader is removed", |world| {
+        !world.status(successor).voters.contains(&former)
+    });
+    world.run_ticks(2);
+    assert!(world.clients.is_waiting(token));
+    // The new leader sends nothing to a master outside its group, so the former leader never learns the outcome.
+    world.settle();
+    assert_eq!(world.status(former).role, Role::Candidate);
+}
+
 #[test]
 fn removed_member_answers_pending_read() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
