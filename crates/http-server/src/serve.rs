@@ -60,6 +60,7 @@ pub async fn serve(
     let unread = Unread::new(limits.unread);
     // Dropping the set aborts its tasks.
     let mut connections = tokio::task::JoinSet::new();
+    let mut has_failed = false;
     loop {
         // Both arms are cancel-safe.
         let accepted = tokio::select! {
@@ -74,12 +75,17 @@ pub async fn serve(
                 // The process has probably run out of file descriptors. Close a connection to free a descriptor; new
                 // connections wait in the listen backlog meanwhile. Then sleep to avoid a busy loop, because the kernel
                 // does not signal when a descriptor is free.
-                limiter.displace();
+                // The first failure closes nothing: Linux also reports it directly after it has given the last
+                // descriptor to a connection, and that connection looks idle until its request has been read.
+                if std::mem::replace(&mut has_failed, true) {
+                    limiter.displace();
+                }
                 limiter.report_failure(&error);
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
+        has_failed = false;
         let Some(admitted) = limiter.admit() else {
             // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(FULL);
