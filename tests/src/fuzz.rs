@@ -6,6 +6,7 @@
 mod agent;
 mod framing;
 mod launcher;
+mod layers;
 mod master;
 mod master_world;
 mod messages;
@@ -47,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "master_calls", body: master_world::anything, seeds: seeds::tapes },
     Target { name: "offer_operations", body: master_world::operations, seeds: seeds::tapes },
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
+    Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
 ];
 
 /// Runs the target `name` on one input.
