@@ -45,6 +45,11 @@ pub enum OperationFault {
     )]
     DifferentAmounts { source_text: String, target: String },
     #[error(
+        "'reserve.source' and 'reserve.resources' differ in their static reservation: only the \
+         agent's --resources can add or remove a static reservation"
+    )]
+    ChangesStaticReservation,
+    #[error(
         "'unreserve.resources' has the persistent volume {0}: destroy the volume first, then unreserve its disk"
     )]
     UnreservesVolume(String),

@@ -66,6 +66,11 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
     let source = list("reserve.source", &body.source)?;
     alike("reserve.source", &source)?;
     alike(field, &resources)?;
+    // Static reservations come from the agent's configuration. An agent cannot restart with a checkpointed static
+    // reservation that its configuration lacks.
+    if static_reservation(&source) != static_reservation(&resources) {
+        return Err(Fault::ChangesStaticReservation);
+    }
     let plain = |resources: &Resources| {
         resources.map(|resource| resource.reservations = Default::default())
     };
@@ -249,6 +254,12 @@ fn alike(field: &'static str, resources: &Resources) -> Result<(), Fault> {
             other: other.to_string(),
         }),
     }
+}
+
+/// Returns the static reservation, if any, of resources that all have the same reservations.
+fn static_reservation(resources: &Resources) -> Option<&Reservation> {
+    let lowest = resources.iter().next()?.reservations.first();
+    lowest.filter(|lowest| lowest.kind == ReservationKind::Static)
 }
 
 fn is_dynamic(resource: &Resource) -> bool {

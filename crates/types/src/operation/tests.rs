@@ -129,6 +129,20 @@ fn a_reservation_moves_to_another_role_in_one_step() {
 }
 
 #[test]
+fn reserve_cannot_add_or_remove_a_static_reservation() {
+    let reserve = |source: &str, target: &str| {
+        let resources = parse(target).push_reservation(&dynamic("eng/a", None));
+        let mut message =
+            ResourceOperation::Reserve { source: parse(source), resources }.to_proto();
+        message.reserve.as_mut().unwrap().source = parse(source).to_proto();
+        ResourceOperation::from_proto(&message).map(|_| ())
+    };
+    assert_eq!(reserve("cpus(eng):1", "cpus(eng):1"), Ok(()));
+    assert_eq!(reserve("cpus:1", "cpus(eng):1"), Err(OperationFault::ChangesStaticReservation));
+    assert_eq!(reserve("cpus(eng):1", "cpus:1"), Err(OperationFault::ChangesStaticReservation));
+}
+
+#[test]
 fn both_reservation_formats_are_equivalent() {
     let older = read(
         r#"{"type": "RESERVE", "reserve": {"resources": [{"name": "cpus", "type": "SCALAR",
