@@ -69,6 +69,13 @@ pub enum ConstraintError {
         ExpressionMemory::MAX
     )]
     Memory,
+    #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
+    TooLong { bytes: usize, most: usize },
+    #[error(
+        "predicate exceeds the limit on Unicode in a framework's regular expressions: use fewer \
+         character classes, do not ignore case, or write the expressions in ASCII"
+    )]
+    UnicodeClasses,
 }
 
 impl Constraints {
@@ -281,6 +288,24 @@ mod tests {
             error(r"[ab]*a[ab]{20}").ends_with("the compiled expression takes too much memory")
         );
         assert!(error(r"\w{10000}").ends_with("the compiled expression takes too much memory"));
+    }
+
+    #[test]
+    fn rejects_expressions_that_are_expensive_to_parse() {
+        let read = |regex: String| {
+            let predicate = Wire::TextMatches(predicate::TextMatches { regex });
+            one(Selector::AttributeName("a".into()), predicate).map(|_| ())
+        };
+        assert_eq!(read("(?i)münchen-[0-9]+".to_owned()), Ok(()));
+        assert_eq!(read(format!("(?i){}", "[a-z]".repeat(50))), Ok(()));
+        for regex in [
+            format!("é(?i){}", r"[\S&&a]".repeat(20)),
+            format!("(?iu){}", r"[\S&&a]".repeat(20)),
+            format!("é{}", r"\w".repeat(2000)),
+        ] {
+            assert_eq!(read(regex), Err(ConstraintError::UnicodeClasses));
+        }
+        assert!(matches!(read("a".repeat(20_000)), Err(ConstraintError::TooLong { .. })));
     }
 
     #[test]

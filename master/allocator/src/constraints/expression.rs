@@ -13,23 +13,39 @@ use super::ConstraintError;
 /// Maximum memory of one expression, in bytes. Every expression is matched against every agent.
 const EXPRESSION_BYTES: usize = 64 << 10;
 
+/// Maximum length of an expression, in bytes. The parser has no memory limit of its own.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+/// Limit on the work of parsing a framework's Unicode expressions. One unit is the work for one character class.
+const UNICODE_WORK_MAX: usize = 1024;
+
+/// Work for a Unicode class that ignores case. The parser looks up each of up to a million characters of the class.
+const CASE_FOLDING_WORK: usize = 64;
+
+/// Number of bytes of a Unicode expression that count as one unit of work.
+const BYTES_PER_WORK: usize = 64;
+
 /// Remaining memory budget for a framework's regular expressions, in bytes. The compiled size counts, because a short
 /// pattern can compile to a large automaton.
 #[derive(Debug)]
-pub struct ExpressionMemory(usize);
+pub struct ExpressionMemory {
+    bytes: usize,
+    /// Remaining part of `UNICODE_WORK_MAX`.
+    unicode_work: usize,
+}
 
 impl ExpressionMemory {
     /// Limit for all expressions of one framework together, in bytes: enough for 400 patterns of host names.
     pub const MAX: usize = 512 << 10;
 
     pub(super) fn left(&self) -> usize {
-        self.0
+        self.bytes
     }
 }
 
 impl Default for ExpressionMemory {
     fn default() -> Self {
-        ExpressionMemory(Self::MAX)
+        ExpressionMemory { bytes: Self::MAX, unicode_work: UNICODE_WORK_MAX }
     }
 }
 
@@ -50,10 +66,15 @@ impl PartialEq for Expression {
 
 impl Expression {
     pub(super) fn new(text: &str, memory: &mut ExpressionMemory) -> Result<Self, ConstraintError> {
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(ConstraintError::TooLong { bytes: text.len(), most: TEXT_BYTES_MAX });
+        }
+        let left = memory.unicode_work.checked_sub(unicode_work(text));
+        memory.unicode_work = left.ok_or(ConstraintError::UnicodeClasses)?;
         let automaton = build(text)
             .map_err(|reason| ConstraintError::Expression { text: text.to_owned(), reason })?;
         let bytes = size_of_val(&automaton) + automaton.memory_usage();
-        memory.0 = memory.0.checked_sub(bytes).ok_or(ConstraintError::Memory)?;
+        memory.bytes = memory.bytes.checked_sub(bytes).ok_or(ConstraintError::Memory)?;
         Ok(Expression { text: text.to_owned(), automaton: Arc::new(automaton) })
     }
 
@@ -63,6 +84,31 @@ impl Expression {
         // such bytes.
         matches!(self.automaton.try_search_fwd(&input), Ok(Some(_)))
     }
+}
+
+/// Estimates, without parsing, the work of expanding the Unicode classes of an expression. The estimate may be too high.
+/// The limits on the compiled size do not bound this work, because they apply after parsing.
+fn unicode_work(text: &str) -> usize {
+    if text.is_ascii() && !may_set_flag(text, 'u') {
+        return 0;
+    }
+    let is_class = |pair: &&[u8]| {
+        matches!(pair, [b'[', _] | [b'\\', b'p' | b'P' | b'w' | b'W' | b'd' | b'D' | b's' | b'S'])
+            // The operands of a set operation are classes, too.
+            || matches!(pair, [b'&', b'&'] | [b'-', b'-'] | [b'~', b'~'])
+    };
+    let classes = text.as_bytes().windows(2).filter(is_class).count();
+    let each = if may_set_flag(text, 'i') { CASE_FOLDING_WORK } else { 1 };
+    classes * each + text.len() / BYTES_PER_WORK
+}
+
+/// Returns whether the expression may contain `flag` in a group such as `(?i)` or `(?iu:a)`.
+fn may_set_flag(text: &str, flag: char) -> bool {
+    text.split('?').skip(1).any(|rest| {
+        let end = rest.find(|c: char| !c.is_ascii_alphabetic() && c != '-').unwrap_or(rest.len());
+        let (flags, after) = rest.split_at(end);
+        flags.contains(flag) && after.starts_with([':', ')'])
+    })
 }
 
 fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
