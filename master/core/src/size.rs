@@ -59,6 +59,10 @@ pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 /// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
+/// Maximum size of the data in a MESSAGE call. Such messages may fill half of an agent's queue, so one more must fit
+/// into the other half; otherwise the master would close the agent's connection.
+const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
+
 /// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has
 /// answered all entries.
 const RECONCILED_MAX: usize = 100_000;
@@ -88,7 +92,7 @@ pub(crate) fn shortened(message: &str) -> String {
     format!("{start}…{end}")
 }
 
-/// Checks the number of entries in a scheduler call.
+/// Checks the number of entries in a scheduler call, and the size of a message for an executor.
 pub(crate) fn call(call: &Call) -> Result<(), String> {
     let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
     let launches = accepted.clone().filter_map(|operation| operation.launch.as_ref());
@@ -109,6 +113,12 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
                 "{field} has {count} entries: it may have at most {most}; use several calls"
             ));
         }
+    }
+    let data = call.message.as_ref().map_or(0, |message| message.data.len());
+    if data > EXECUTOR_MESSAGE_BYTES_MAX {
+        return Err(format!(
+            "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
+        ));
     }
     values(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
 }

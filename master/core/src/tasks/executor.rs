@@ -243,6 +243,9 @@ impl Master {
     /// Forwards SHUTDOWN to the executor's agent. As in Mesos, it is not retried.
     pub(crate) fn shut_executor_down(&mut self, framework: &FrameworkId, call: &call::Shutdown) {
         let agent = self.agents.get(AgentId::from(&call.agent_id));
+        // Forward only known ids. A made-up id could be large enough to overflow the queue of any agent.
+        let executor = (framework.clone(), ExecutorId::from(&call.executor_id));
+        let agent = agent.filter(|agent| agent.executors().contains_key(&executor));
         let Some(link) = agent.and_then(|agent| agent.link()) else { return };
         let shutdown = ShutdownExecutor {
             framework_id: framework.to_string(),

@@ -415,6 +415,28 @@ fn forwards_executor_messages_and_shutdown() {
 }
 
 #[test]
+fn does_not_forward_calls_that_could_overflow_the_agents_queue() {
+    let mut world = World::new();
+    let first = world.task("t", "cpus:1");
+    world.launch(first);
+    let (stream, id) = (world.stream, world.id.clone());
+    let agent_id = v1::AgentId { value: world.agent.clone() };
+    let message = call::Message {
+        agent_id: agent_id.clone(),
+        executor_id: v1::ExecutorId { value: "e".to_owned() },
+        data: vec![0_u8; 17 << 20].into(),
+    };
+    let sent = world.cluster.call(stream, &id, call::Type::Message, |c| c.message = Some(message));
+    assert!(matches!(sent, Err(crate::Refusal::TooLarge(_))));
+
+    let executor_id = v1::ExecutorId { value: "unknown".to_owned() };
+    let shutdown = Some(call::Shutdown { executor_id, agent_id });
+    let sent = world.cluster.call(stream, &id, call::Type::Shutdown, |c| c.shutdown = shutdown);
+    assert_eq!(sent, Ok(Answer::Accepted));
+    assert!(world.sent().is_empty());
+}
+
+#[test]
 fn reregistration_reconciles_executors() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1;mem:100");
