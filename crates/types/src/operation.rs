@@ -173,6 +173,20 @@ impl ResourceOperation {
         }
     }
 
+    /// Returns the operation with the creator and mount settings that its volumes have in `total`, the agent's
+    /// resources. Comparisons ignore these fields, so a request can name an existing volume with any values in them.
+    pub fn with_volumes_of(&self, total: &Resources) -> ResourceOperation {
+        if !matches!(self, Self::Destroy { .. } | Self::Grow { .. } | Self::Shrink { .. }) {
+            return self.clone();
+        }
+        self.map(|resource| {
+            let named = Resource { allocation_role: None, ..resource.clone() };
+            if let Some(own) = total.iter().find(|own| own.is_alike(&named)) {
+                resource.disk.clone_from(&own.disk);
+            }
+        })
+    }
+
     pub fn unallocated(&self) -> ResourceOperation {
         self.map(|resource| resource.allocation_role = None)
     }

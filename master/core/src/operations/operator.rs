@@ -44,6 +44,7 @@ impl Master {
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
         let nothing = Resources::default();
         let total = agent.map_or(&nothing, |agent| agent.total());
+        let operation = operation.with_volumes_of(total);
         may_operate(&self.acls, principal, &operation, total)?;
         let Some(agent) = agent else {
             return Err(Refusal::BadRequest(format!(

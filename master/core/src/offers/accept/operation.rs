@@ -93,6 +93,7 @@ impl Master {
         }
         let operation =
             ResourceOperation::from_proto(message).map_err(|fault| fault.to_string())?;
+        let operation = operation.with_volumes_of(agent.total());
         let may = framework.may_operate(&self.acls, &operation, agent.total());
         may.map_err(|denied| denied.to_string())?;
         // Frameworks may omit the allocation role of the resources.

@@ -118,3 +118,19 @@ fn limits_memory_of_unacknowledged_operations() {
     *rig.cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     assert_eq!(flood(&mut rig, 0..10).len(), 1, "the principal's budget");
 }
+
+#[test]
+fn operations_keep_the_creator_and_path_of_an_existing_volume() {
+    let mut forged = volume("v", 100);
+    let disk = forged.disk.as_mut().expect("a disk");
+    disk.persistence.as_mut().expect("a volume").principal = Some("mallory".to_owned());
+    disk.volume.as_mut().expect("a mount").container_path = "elsewhere".to_owned();
+    for operation in [grow(forged.clone(), 50), destroy(forged)] {
+        let mut rig = Rig::new();
+        rig.accept(vec![reserve("disk:200"), create(volume("v", 100)), operation]);
+        let sent = rig.sent();
+        assert_eq!(sent.len(), 3);
+        let last = format!("{:?}", sent[2]);
+        assert!(!last.contains("mallory") && !last.contains("elsewhere"), "{last}");
+    }
+}
