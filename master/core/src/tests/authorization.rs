@@ -258,3 +258,26 @@ fn authorizes_destroy_by_actual_creator() {
     let own = Resources::from_proto(&volume("ann")).expect("valid");
     may_operate(&acls(), Some("ann"), &destroy, &own).expect("ann may destroy her own volume");
 }
+
+/// Authorization parses the executor's container once for each task, so it must not run on a group of any size.
+#[test]
+fn measures_a_task_group_before_authorizing_its_tasks() {
+    let mut cluster = cluster();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let (stream, id) = framework(&mut cluster, "ann");
+    cluster.advance(Duration::from_secs(1));
+    let offer = cluster.take_offers(stream).remove(0);
+    let mut forbidden = task("t", &agent, "cpus:1");
+    forbidden.command.as_mut().expect("a command").user = Some("bob".to_owned());
+    let group = v1::offer::operation::LaunchGroup {
+        executor: v1::ExecutorInfo { name: Some("e".repeat(2 << 20)), ..Default::default() },
+        task_group: v1::TaskGroupInfo { tasks: vec![forbidden] },
+    };
+    let operation = v1::offer::Operation {
+        r#type: Some(v1::offer::operation::Type::LaunchGroup as i32),
+        launch_group: Some(Box::new(group)),
+        ..Default::default()
+    };
+    cluster.accept(stream, &id, &[&offer], vec![operation]);
+    assert_eq!(cluster.take_statuses(stream)[0].reason(), Reason::TaskGroupInvalid);
+}

@@ -80,9 +80,15 @@ impl Master {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
         let may_start = framework.may_start(&self.acls, &executor);
         let may_run = |task| framework.may_run(&self.acls, task, Some(&executor));
-        let checked = match may_start.and_then(|()| tasks.iter().try_for_each(may_run)) {
+        // Check the sizes first, because authorization parses the executor's container once for each task.
+        let measured = measure_group(transaction, &tasks, &bytes, &executor);
+        let allowed = match &measured {
+            Ok(_) => may_start.and_then(|()| tasks.iter().try_for_each(may_run)),
+            Err(_) => may_start,
+        };
+        let checked = match allowed {
             Err(denied) => Err((Reason::TaskGroupUnauthorized, denied.to_string())),
-            Ok(()) => measure_group(transaction, &tasks, &bytes, &executor)
+            Ok(()) => measured
                 .and_then(|task_bytes| {
                     let wanted =
                         self.check_executor(transaction, &executor, |context, of, taken| {
