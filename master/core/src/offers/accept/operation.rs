@@ -100,7 +100,9 @@ impl Master {
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
         });
-        let used = self.used_volumes(&transaction.agent);
+        // Finding the used volumes scans all tasks of the agent, and only DESTROY needs them.
+        let destroys = matches!(operation, ResourceOperation::Destroy { .. });
+        let used = if destroys { self.used_volumes(&transaction.agent) } else { Resources::new() };
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Framework(framework, &transaction.role),
             principal: framework.info().principal.as_deref(),
@@ -136,7 +138,7 @@ impl Master {
             let left = transaction.remaining.convert(&steps).map_err(|error| error.to_string())?;
             (left, Resources::default())
         };
-        if matches!(operation, ResourceOperation::Destroy { .. }) {
+        if destroys {
             self.rescind_volumes(now, &transaction.agent, &operation.consumed().unallocated());
         }
         self.allocator

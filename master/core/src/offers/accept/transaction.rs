@@ -242,7 +242,7 @@ fn infer_health_check(task: &mut v1::TaskInfo) -> bool {
     true
 }
 
-fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
+pub(super) fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
     operations.iter().map(tasks_in).map(|(launched, grouped)| launched + grouped).sum()
 }
 

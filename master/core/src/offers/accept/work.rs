@@ -7,6 +7,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::OfferId;
 
+use super::transaction::count_tasks;
 use crate::master::Master;
 use crate::size::{resource_bytes, resource_lists};
 
@@ -20,6 +21,9 @@ const PASSES: usize = 64;
 /// This many bytes of reservation labels take as long to scan as one additional resource.
 const LABEL_BYTES: usize = 2048;
 
+/// Estimated work of checking which volumes one task uses, counted in resources scanned.
+const TASK_WORK: usize = 4;
+
 impl Master {
     /// Checks that the operations stay within the work limit. A single operation is always allowed.
     pub(crate) fn check_work(&self, accept: &call::Accept) -> Result<(), String> {
@@ -32,7 +36,10 @@ impl Master {
         let agent = offer.and_then(|offer| self.agents.get(&offer.agent));
         let Some(agent) = agent else { return Ok(()) };
         let mut resources = weight(&agent.total().to_proto());
-        let mut work = 0;
+        // Each DESTROY scans the agent's tasks, including the tasks that this call launches.
+        let tasks = agent.tasks().len() + count_tasks(&accept.operations);
+        let destroys = changes.clone().filter(|of| of.destroy.is_some()).count();
+        let mut work = destroys * tasks * TASK_WORK;
         for operation in changes {
             let named: usize = resource_lists(operation).map(<[_]>::len).sum();
             work += (PASSES + named) * resources;
@@ -44,7 +51,7 @@ impl Master {
             return Ok(());
         }
         Err(format!(
-            "accept.operations has {operations} operations on an agent with up to {resources} resources, which is too much for one \
+            "accept.operations has {operations} operations on an agent with up to {resources} resources and {tasks} tasks, which is too much for one \
              call: use several calls, or fewer reservations with different labels"
         ))
     }

@@ -134,3 +134,11 @@ fn operations_keep_the_creator_and_path_of_an_existing_volume() {
         assert!(!last.contains("mallory") && !last.contains("elsewhere"), "{last}");
     }
 }
+
+#[test]
+fn work_limit_counts_the_tasks_that_each_destroy_scans() {
+    let mut operations = vec![destroy(volume("v", 1)); 1000];
+    assert!(!is_too_large(Rig::new(), operations.clone()));
+    operations.extend(vec![launch(v1::TaskInfo::default()); 1000]);
+    assert!(is_too_large(Rig::new(), operations));
+}
