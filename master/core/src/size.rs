@@ -415,8 +415,16 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     ))
 }
 
+/// Fixed memory overhead of a task: its record, its entries in the indexes, and its first status.
+const TASK_RECORD_BYTES: usize = 640;
+
+/// Returns the number of bytes that a task counts against the memory budget of its principal, without large statuses.
+pub(crate) fn of_task(task: &v1::TaskInfo) -> usize {
+    TASK_RECORD_BYTES + 2 * task.task_id.value.len() + description_bytes(task)
+}
+
 /// Returns the size of the task fields that the API view (the copy of the state that serves reads) keeps.
-pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
+fn description_bytes(task: &v1::TaskInfo) -> usize {
     fn length<M: Message>(part: Option<&M>) -> usize {
         part.map_or(0, Message::encoded_len)
     }

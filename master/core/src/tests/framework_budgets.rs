@@ -154,3 +154,16 @@ fn budget_counts_memory_overhead_of_empty_labels() {
     let framework = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
     assert!((700_000..1_700_000).contains(&framework), "{framework}");
 }
+
+#[test]
+fn small_tasks_use_up_the_budget_of_their_principal() {
+    let mut cluster = Cluster::new();
+    *cluster.master.frameworks.budget_bytes_max() = 64 << 10;
+    let (stream, id) = cluster.framework(framework_info(true));
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let offer = cluster.take_offers(stream).remove(0);
+    let tasks = (0..200).map(|number| task(&format!("t{number}"), &agent, "cpus:0.01"));
+    cluster.launch(stream, &id, &[&offer], tasks.collect());
+    let refused = cluster.take_statuses(stream).len();
+    assert!((100..200).contains(&refused), "{refused} tasks were refused");
+}

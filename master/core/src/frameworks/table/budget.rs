@@ -17,7 +17,7 @@ use crate::size;
 use crate::tasks::Task;
 use crate::validation::ConstraintsOfRoles;
 
-/// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 800,000 tasks with 1 KiB of description
+/// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 500,000 tasks with 1 KiB of description
 /// each.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -174,7 +174,7 @@ impl Frameworks {
         executor: Option<&v1::ExecutorInfo>,
     ) -> Result<(), String> {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
-        let tasks: usize = tasks.into_iter().map(size::description_bytes).sum();
+        let tasks: usize = tasks.into_iter().map(size::of_task).sum();
         let more = tasks + executor.map_or(0, memory_of);
         self.budgets.check(framework.principal.as_deref(), more)
     }

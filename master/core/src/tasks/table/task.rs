@@ -103,7 +103,9 @@ impl Task {
     /// Records that the master has seen the TaskInfo, and the size of its stored fields.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
-        self.bytes = size::description_bytes(info);
+        self.bytes = size::of_task(info);
+        // The stored resources each repeat the role, even if the framework omitted it.
+        self.bytes += info.resources.len() * self.role.len();
     }
 
     /// Returns the number of bytes that the task counts against its principal's memory budget: the stored `TaskInfo`
