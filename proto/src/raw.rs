@@ -4,6 +4,8 @@
 //! that are newer than this release. A TaskInfo is therefore forwarded as its original bytes, and
 //! decoded only to inspect it.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use crate::required::DecodeError;
@@ -53,20 +55,22 @@ pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
 /// The bytes are not valid protobuf.
 pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
     let mut seq = 0;
-    let mut call: Option<Bytes> = None;
+    let mut call = Cow::Borrowed(&request[..0]);
     for field in Fields(request) {
         match field? {
             (CONNECT_REQUEST_SEQ, Wire::Varint(value)) => seq = value,
-            (CONNECT_REQUEST_CALL, Wire::Bytes(part)) => {
-                call = Some(match call {
-                    None => request.slice_ref(part),
-                    Some(before) => [&before, part].concat().into(),
-                });
+            (CONNECT_REQUEST_CALL, Wire::Bytes(part)) if call.is_empty() => {
+                call = Cow::Borrowed(part)
             }
+            (CONNECT_REQUEST_CALL, Wire::Bytes(part)) => call.to_mut().extend_from_slice(part),
             _ => {}
         }
     }
-    Ok((seq, call.unwrap_or_default()))
+    let call = match call {
+        Cow::Borrowed(part) => request.slice_ref(part),
+        Cow::Owned(parts) => Bytes::from(parts),
+    };
+    Ok((seq, call))
 }
 
 /// Returns the encoded bytes of every occurrence of the message field with this number.

@@ -67,3 +67,11 @@ fn extracts_call_bytes_from_request() {
     assert_eq!(connect_request(&Bytes::new()).unwrap(), (0, Bytes::new()));
     assert!(connect_request(&Bytes::from_static(b"\x12\x05a")).is_err());
 }
+
+/// Regression test: each part copied all earlier parts, which takes hours for this request.
+#[test]
+fn joins_many_parts_of_call_in_linear_time() {
+    let first = vec![7; 32 << 20];
+    let request = Bytes::from([field(2, &first), field(2, b"x").repeat(500_000)].concat());
+    assert_eq!(connect_request(&request).unwrap().1.len(), first.len() + 500_000);
+}
