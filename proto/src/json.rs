@@ -32,6 +32,7 @@ mod write;
 mod tests;
 
 pub use error::JsonError;
+pub(crate) use error::quoted;
 pub use generated::{JsonEnum, JsonMessage};
 
 use crate::MAX_DEPTH;

@@ -13,6 +13,7 @@ use std::fmt;
 use prost::Message;
 
 use crate::MAX_DEPTH;
+use crate::json::quoted;
 use crate::wire::{Fields, Wire};
 
 #[cfg(test)]
@@ -228,7 +229,7 @@ impl fmt::Display for Path<'_> {
         f.write_str(name)?;
         match self {
             Path::Item(_, _, index) => write!(f, "[{index}]"),
-            Path::Entry(_, _, key) => write!(f, "[{key:?}]"),
+            Path::Entry(_, _, key) => write!(f, "[{}]", quoted(key)),
             Path::Top | Path::Field(..) => Ok(()),
         }
     }

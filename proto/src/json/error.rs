@@ -65,7 +65,7 @@ pub(super) fn prefix(path: &mut String, segment: &str) {
 }
 
 /// Quotes `text` and truncates it for use in an error message.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     const LIMIT: usize = 60;
     let mut out = String::new();
     let _ = match text.char_indices().nth(LIMIT) {

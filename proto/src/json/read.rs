@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use super::error::prefix;
+use super::error::{prefix, quoted};
 use super::generated::{JsonEnum, JsonMessage};
 use super::tree::{self, Json};
 use super::{JsonError, MAX_DEPTH};
@@ -156,7 +156,7 @@ pub(super) fn map<T: ReadValue>(
             continue;
         }
         at.element::<(String, T)>()?;
-        let value = at.within(&|| format!("[{key:?}]"), |at| T::read(value, at))?;
+        let value = at.within(&|| format!("[{}]", quoted(key)), |at| T::read(value, at))?;
         slot.insert(key.to_string(), value);
     }
     Ok(())

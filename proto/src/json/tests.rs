@@ -447,3 +447,12 @@ fn rejects_message_above_memory_limit() {
     );
     assert!(matches!(error, Err(JsonError::Mismatch { .. })), "{error:?}");
 }
+
+#[test]
+fn truncates_map_keys_in_paths() {
+    let text = r#"{"role_constraints":{"KEY":{"groups":[{"attribute_constraints":[{}]}]}}}"#;
+    let text = text.replace("KEY", &"k".repeat(100_000));
+    let error = from_slice::<v1::scheduler::OfferConstraints>(text.as_bytes()).unwrap_err();
+    assert!(matches!(error, JsonError::Missing { .. }));
+    assert!(error.to_string().len() < 1000);
+}

@@ -21,6 +21,12 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
+fn field(number: u32, payload: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    prost::encoding::bytes::encode(number, &payload.to_vec(), &mut out);
+    out
+}
+
 /// Tests with messages that Google's protobuf library encoded from Mesos' own `.proto` files.
 mod vectors {
     use super::*;
@@ -199,4 +205,14 @@ fn truncated_bytes_are_malformed() {
     assert!(error.to_string().starts_with("invalid protobuf: "), "{error}");
     let bytes: Bytes = unhex("2205 0a").into();
     assert!(crate::raw::task_infos(&bytes).is_err());
+}
+
+#[test]
+fn truncates_map_keys_in_paths() {
+    let key = "k".repeat(100_000);
+    // role_constraints { key, value { groups { attribute_constraints {} } } }
+    let entry = [field(1, key.as_bytes()), field(2, &field(1, &field(1, b"")))].concat();
+    let error = decode_checked::<scheduler::OfferConstraints>(&field(1, &entry)).unwrap_err();
+    assert!(matches!(error, DecodeError::Missing { .. }));
+    assert!(error.to_string().len() < 1000);
 }
