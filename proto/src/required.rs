@@ -119,6 +119,30 @@ struct Traversal {
 }
 
 impl Traversal {
+    /// Adds `bytes` to the memory count, and fails if the count exceeds the limit.
+    fn count(&mut self, bytes: usize) -> Result<(), DecodeError> {
+        self.memory = self.memory.saturating_add(bytes);
+        if self.memory > MAX_DECODED_BYTES {
+            return Err(DecodeError::TooLarge { limit: MAX_DECODED_BYTES });
+        }
+        Ok(())
+    }
+
+    /// Scans a message that may have been joined from several parts. The joined copy counts as memory, because every
+    /// level of nesting can hold such a copy.
+    fn joined(
+        &mut self,
+        whole: Cow<'_, [u8]>,
+        shape: &Shape,
+        depth: usize,
+        path: &Path<'_>,
+    ) -> Result<(), DecodeError> {
+        if let Cow::Owned(copy) = &whole {
+            self.count(copy.len())?;
+        }
+        self.message(&whole, shape, depth, path)
+    }
+
     fn message(
         &mut self,
         bytes: &[u8],
@@ -146,10 +170,7 @@ impl Traversal {
                 (Inner::Numbers, Wire::Bytes(packed)) => packed.len(),
                 _ => 1,
             };
-            self.memory = self.memory.saturating_add(element.saturating_mul(elements));
-            if self.memory > MAX_DECODED_BYTES {
-                return Err(DecodeError::TooLarge { limit: MAX_DECODED_BYTES });
-            }
+            self.count(element.saturating_mul(elements))?;
             match (inner, wire) {
                 // If an enum field occurs several times, protobuf uses the last value. The field counts as present only
                 // if that value is a known variant.
@@ -171,7 +192,7 @@ impl Traversal {
                     let (key, value) = map_entry(entry)?;
                     // A map entry without a value is valid, because prost omits a value that equals its default.
                     if let Some(value) = value {
-                        self.message(value, shape, depth + 1, &Path::Entry(path, name, &key))?;
+                        self.joined(value, shape, depth + 1, &Path::Entry(path, name, &key))?;
                     }
                 }
                 _ => {}
@@ -181,7 +202,7 @@ impl Traversal {
         for (i, whole) in single {
             let FieldShape { name, inner, .. } = &shape.fields[i];
             if let Inner::One(shape) = inner {
-                self.message(&whole, shape, depth + 1, &Path::Field(path, name))?;
+                self.joined(whole, shape, depth + 1, &Path::Field(path, name))?;
             }
         }
         for (field, count) in shape.fields.iter().zip(counts) {
@@ -193,14 +214,21 @@ impl Traversal {
     }
 }
 
-/// Returns the key and the value of an encoded map entry. The encoding may omit either.
-fn map_entry(entry: &[u8]) -> Result<(String, Option<&[u8]>), DecodeError> {
+/// The encoded value of a map entry, if the entry has a value.
+type EntryValue<'a> = Option<Cow<'a, [u8]>>;
+
+/// Returns the key and the value of an encoded map entry. The encoding may omit either. Repeated occurrences of the
+/// value are concatenated, because prost merges them.
+fn map_entry(entry: &[u8]) -> Result<(String, EntryValue<'_>), DecodeError> {
     let mut key = String::new();
-    let mut value = None;
+    let mut value: EntryValue<'_> = None;
     for field in Fields(entry) {
         match field? {
             (1, Wire::Bytes(text)) => key = String::from_utf8_lossy(text).into_owned(),
-            (2, Wire::Bytes(message)) => value = Some(message),
+            (2, Wire::Bytes(part)) => match &mut value {
+                Some(whole) => whole.to_mut().extend_from_slice(part),
+                None => value = Some(Cow::Borrowed(part)),
+            },
             _ => {}
         }
     }

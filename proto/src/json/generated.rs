@@ -11,6 +11,10 @@ pub trait JsonMessage: Default + Sized {
     #[doc(hidden)]
     const REQUIRED: &'static [&'static str];
 
+    /// Size of the allocation, if this type is a `Box`.
+    #[doc(hidden)]
+    const BOXED_BYTES: usize = 0;
+
     #[doc(hidden)]
     fn write_fields(&self, out: &mut Fields<'_>);
 
@@ -38,6 +42,7 @@ pub trait JsonEnum {
 
 impl<M: JsonMessage> JsonMessage for Box<M> {
     const REQUIRED: &'static [&'static str] = M::REQUIRED;
+    const BOXED_BYTES: usize = size_of::<M>();
 
     fn write_fields(&self, out: &mut Fields<'_>) {
         (**self).write_fields(out);

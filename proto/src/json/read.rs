@@ -32,7 +32,11 @@ impl Context {
 
     /// Adds the size of one list or map element to the memory count, and fails if the count exceeds the limit.
     fn element<T>(&mut self) -> Result<(), JsonError> {
-        self.memory += size_of::<T>();
+        self.count(size_of::<T>())
+    }
+
+    fn count(&mut self, bytes: usize) -> Result<(), JsonError> {
+        self.memory += bytes;
         if self.memory > MAX_DECODED_BYTES { Err(JsonError::too_large()) } else { Ok(()) }
     }
 
@@ -61,6 +65,7 @@ pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Res
     if at.depth == MAX_DEPTH {
         return Err(JsonError::TooDeep { path: String::new(), limit: MAX_DEPTH });
     }
+    at.count(M::BOXED_BYTES)?;
     at.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
@@ -129,6 +134,8 @@ pub(super) fn repeated<T: ReadValue>(
     slot.clear();
     let Json::Array(values) = value else {
         // A single value counts as a one-element list.
+        at.element::<T>()?;
+        slot.reserve_exact(1);
         slot.push(T::read(value, at)?);
         return Ok(());
     };

@@ -456,3 +456,16 @@ fn truncates_map_keys_in_paths() {
     assert!(matches!(error, JsonError::Missing { .. }));
     assert!(error.to_string().len() < 1000);
 }
+
+#[test]
+fn counts_single_list_values_and_boxed_fields() {
+    let limit = crate::MAX_DECODED_BYTES;
+    for (operation, bytes) in [
+        (r#"{"launch":{"task_infos":{}}},"#, size_of::<v1::TaskInfo>()),
+        (r#"{"launch_group":{}},"#, size_of::<v1::offer::operation::LaunchGroup>()),
+    ] {
+        let count = limit / (size_of::<v1::offer::Operation>() + bytes) + 1;
+        let text = format!(r#"{{"accept":{{"operations":[{}{{}}]}}}}"#, operation.repeat(count));
+        assert_eq!(from_slice::<Call>(text.as_bytes()).err(), Some(JsonError::TooLarge { limit }));
+    }
+}

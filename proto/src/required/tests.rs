@@ -216,3 +216,23 @@ fn truncates_map_keys_in_paths() {
     assert!(matches!(error, DecodeError::Missing { .. }));
     assert!(error.to_string().len() < 1000);
 }
+
+#[test]
+fn measures_every_part_of_map_value() {
+    let groups = field(2, &field(1, b"").repeat(1000));
+    let size = |entry: &[u8]| {
+        super::decoded_size::<scheduler::OfferConstraints>(&field(1, entry)).unwrap()
+    };
+    assert!(size(&[groups.clone(), field(2, b"")].concat()) >= size(&groups));
+}
+
+#[test]
+fn counts_copies_of_split_messages() {
+    // Each parent has a second part, so the scan copies the innermost value at every level.
+    let mut id = field(1, &vec![b'c'; 8 << 20]);
+    for _ in 0..40 {
+        id = [field(1, b"c"), field(2, &id), field(2, b"")].concat();
+    }
+    let limit = super::MAX_DECODED_BYTES;
+    assert_eq!(super::decoded_size::<ContainerId>(&id), Err(DecodeError::TooLarge { limit }));
+}
