@@ -287,3 +287,11 @@ async fn queue_metrics_do_not_keep_loop_alive() {
     drop((link, handle));
     while inbox.recv().await.is_some() {}
 }
+
+#[test]
+fn long_framework_name_is_truncated() {
+    let mut rig = Rig::new();
+    rig.people(&"€".repeat(10_000), "cpus:1;mem:64");
+    assert_eq!(rig.view.framework_figures(1).remove(0).name, "€".repeat(42));
+    assert!(rig.snapshot().keys().all(|name| name.len() < 1000));
+}

@@ -21,6 +21,9 @@ use mezzo_legacy_json::{Object, text};
 const OFFERS: u32 = 7;
 const INVERSE_OFFERS: u32 = 8;
 
+/// Maximum length of a framework's name in metrics. Each of its seventy metrics repeats the name.
+const METRIC_NAME_BYTES_MAX: usize = 128;
+
 /// Properties and connection state of a framework.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FrameworkFacts {
@@ -75,10 +78,11 @@ impl FrameworkEntry {
         tasks[v1::TaskState::TaskUnreachable as usize] = self.unreachable.len() as u64;
         let mut held = self.allocated.total().quantities();
         held.add_all(&self.offered.total().quantities());
+        let name = &self.facts.info.name;
         FrameworkFigures {
             id: self.id().into(),
             held,
-            name: self.facts.info.name.clone(),
+            name: name[..name.floor_char_boundary(METRIC_NAME_BYTES_MAX)].to_owned(),
             subscribed: self.facts.connected,
             tasks,
         }
