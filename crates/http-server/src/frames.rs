@@ -15,6 +15,12 @@ use crate::limits::Limits;
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 
+/// Returns whether `path` names a gRPC method of a master or an agent. tonic serves these paths whatever the request's
+/// `Content-Type` is, so that header must not decide whether the limits apply.
+pub(crate) fn is_grpc_path(path: &str) -> bool {
+    path.starts_with("/mezzo.") || path.starts_with("/grpc.")
+}
+
 /// A body that fails if the first message or a partial message times out, or if the memory budget is exhausted.
 #[derive(Debug)]
 pub(crate) struct Frames<B = Incoming> {

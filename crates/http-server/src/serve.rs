@@ -24,7 +24,7 @@ use crate::budget::Budget;
 use crate::busy_connections::{Priority, share_threads};
 use crate::connection::{Connection, Wire};
 use crate::connection_limiter::ConnectionLimiter;
-use crate::frames::Frames;
+use crate::frames::{Frames, is_grpc_path};
 use crate::heavy;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
@@ -270,7 +270,7 @@ impl Served {
         if let Some(ends) = self.ends {
             request.extensions_mut().insert(ends);
         }
-        let grpc = is_grpc(request.headers());
+        let grpc = is_grpc(request.headers()) || is_grpc_path(request.uri().path());
         let (limits, budget) = (self.limits, self.budget);
         let request = request.map(|body| match grpc {
             true => Body::new(Frames::new(body, limits, budget)),

@@ -53,6 +53,7 @@ impl Server {
         let router = router.route("/short", get(short));
         let upload = |body: Bytes| async move { format!("{} bytes arrived", body.len()) };
         let router = router.route("/upload", post(upload));
+        let router = router.route("/mezzo.v1.Test/Upload", post(upload));
         let limiter = ConnectionLimiter::new(32, false);
         let limits = Limits { peer, unread: UNREAD, head: 10 * PATIENCE, ..Limits::new(32) };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
@@ -217,4 +218,17 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     assert_eq!(server.limiter.open(), 1);
     drop(peer);
     server.await_end_of_all().await;
+}
+
+/// Regression test: without the `Content-Type` of gRPC, a message had no time limit and no share of the memory budget.
+#[tokio::test]
+async fn limits_grpc_messages_with_any_content_type() {
+    let server = Server::start(PATIENCE).await;
+    // The body announces a message of 16 MiB.
+    let request = b"POST /mezzo.v1.Test/Upload HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
+        Content-Type: text/plain\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0";
+    let mut client = server.ask(request).await;
+    let mut answer = String::new();
+    timeout(PATIENCE, client.read_to_string(&mut answer)).await.unwrap().unwrap();
+    assert!(answer.contains("the server is busy"), "{answer}");
 }
