@@ -21,6 +21,12 @@ pub(crate) fn is_grpc_path(path: &str) -> bool {
     path.starts_with("/mezzo.") || path.starts_with("/grpc.")
 }
 
+/// Returns whether the gRPC method at `path` takes exactly one message. In the public API, only the methods named
+/// `Connect` take a stream.
+fn takes_one_message(path: &str) -> bool {
+    path.starts_with("/mezzo.v1.") && !path.ends_with("/Connect")
+}
+
 /// A body that fails if the first message or a partial message times out, or if the memory budget is exhausted.
 #[derive(Debug)]
 pub(crate) struct Frames<B = Incoming> {
@@ -32,6 +38,12 @@ pub(crate) struct Frames<B = Incoming> {
     arrival: Option<Arrival>,
     /// The memory reservation of the last complete message, held until the reader polls again.
     arrived: Charge,
+    /// True if the body must consist of one message. tonic decodes that message and then waits for the end of the body,
+    /// so the message counts as arriving until the body ends.
+    is_single: bool,
+    /// The frame that completes the single message, held back until the body ends.
+    last: Option<Frame<Bytes>>,
+    has_ended: bool,
 }
 
 /// The position in the current message.
@@ -42,13 +54,32 @@ struct Progress {
     filled: usize,
     /// Number of message bytes still to come after a complete header.
     missing: u64,
+    /// Number of complete messages.
+    messages: u64,
 }
 
 impl<B> Frames<B> {
-    pub(crate) fn new(body: B, limits: Limits, budget: Budget) -> Frames<B> {
+    /// Wraps the body of a request to the gRPC method at `path`.
+    pub(crate) fn new(path: &str, body: B, limits: Limits, budget: Budget) -> Frames<B> {
         let arrival = Some(Arrival::new(limits.body, budget.clone()));
         let (progress, arrived) = (Progress::default(), Charge::default());
-        Frames { body, limits, budget, progress, arrival, arrived }
+        let is_single = takes_one_message(path);
+        Frames {
+            body,
+            limits,
+            budget,
+            progress,
+            arrival,
+            arrived,
+            is_single,
+            last: None,
+            has_ended: false,
+        }
+    }
+
+    /// Returns whether the single message has arrived, so that only the end of the body may follow.
+    fn is_complete(&self) -> bool {
+        self.is_single && self.progress.messages > 0
     }
 
     /// Tracks message boundaries in the received bytes.
@@ -57,6 +88,9 @@ impl<B> Frames<B> {
             arrival.received(bytes.len()).map_err(given_up)?;
         }
         while !bytes.is_empty() {
+            if self.is_complete() {
+                return Err(Status::invalid_argument("this gRPC method takes only one message"));
+            }
             let new = || Arrival::new(self.limits.body, self.budget.clone());
             let arrival = self.arrival.get_or_insert_with(new);
             let progress = &mut self.progress;
@@ -82,7 +116,11 @@ impl<B> Frames<B> {
             progress.missing -= part as u64;
             if progress.missing == 0 {
                 progress.filled = 0;
-                self.arrived = self.arrival.take().map(Arrival::into_charge).unwrap_or_default();
+                progress.messages += 1;
+                if !self.is_single {
+                    self.arrived =
+                        self.arrival.take().map(Arrival::into_charge).unwrap_or_default();
+                }
             }
         }
         Ok(())
@@ -114,27 +152,39 @@ where
         let this = &mut *self;
         // Release the memory of the previous message: the reader is polling again, so it has consumed that message.
         this.arrived = Charge::default();
-        let frame = match Pin::new(&mut this.body).poll_frame(context) {
-            Poll::Ready(frame) => frame,
-            Poll::Pending => {
-                let Some(arrival) = &mut this.arrival else { return Poll::Pending };
-                let why = ready!(arrival.poll_given_up(context));
-                this.arrival = None;
-                return Poll::Ready(Some(Err(given_up(why).into())));
+        while !this.has_ended {
+            let frame = match Pin::new(&mut this.body).poll_frame(context) {
+                Poll::Ready(Some(Ok(frame))) => frame,
+                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error.into()))),
+                Poll::Ready(None) => {
+                    this.has_ended = true;
+                    break;
+                }
+                Poll::Pending => {
+                    let Some(arrival) = &mut this.arrival else { return Poll::Pending };
+                    let why = ready!(arrival.poll_given_up(context));
+                    this.arrival = None;
+                    return Poll::Ready(Some(Err(given_up(why).into())));
+                }
+            };
+            if let Some(data) = frame.data_ref()
+                && let Err(status) = this.follow(data)
+            {
+                return Poll::Ready(Some(Err(status.into())));
             }
-        };
-        Poll::Ready(match frame {
-            None => None,
-            Some(Err(error)) => Some(Err(error.into())),
-            Some(Ok(frame)) => match frame.data_ref().cloned() {
-                Some(data) => Some(this.follow(&data).map(|()| frame).map_err(Into::into)),
-                None => Some(Ok(frame)),
-            },
-        })
+            if !this.is_complete() {
+                return Poll::Ready(Some(Ok(frame)));
+            }
+            // Later frames are empty or contain trailers, which no method reads.
+            this.last.get_or_insert(frame);
+        }
+        let Some(last) = this.last.take() else { return Poll::Ready(None) };
+        // Take back the message's memory, which other requests could reclaim during the wait.
+        Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.last.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -164,7 +214,7 @@ mod tests {
             false => parts.boxed(),
         };
         let limits = Limits { body: Duration::from_millis(30), ..Limits::new(8) };
-        Frames::new(StreamBody::new(stream), limits, Budget::new(BUDGET))
+        Frames::new("/mezzo.v1.Test/Connect", StreamBody::new(stream), limits, Budget::new(BUDGET))
     }
 
     fn message(length: usize) -> Vec<u8> {
@@ -230,5 +280,21 @@ mod tests {
     async fn memory_is_charged_when_it_is_announced() {
         let announced = vec![[&[0][..], &2_000_000_u32.to_be_bytes()].concat()];
         assert_eq!(code(frames(announced, true)).await, Some(tonic::Code::ResourceExhausted));
+    }
+
+    #[tokio::test]
+    async fn single_message_is_passed_on_only_when_body_ends() {
+        let single = |parts: Vec<Vec<u8>>, then_wait: bool| {
+            let mut body = frames(parts, then_wait);
+            body.is_single = takes_one_message("/mezzo.v1.master.Operator/Invoke");
+            body
+        };
+        let passed = single(vec![message(3), vec![]], false).collect().await.expect("passes");
+        assert_eq!(passed.to_bytes(), message(3));
+        let mut unfinished = single(vec![message(3)], true);
+        let error = unfinished.frame().await.expect("an error").expect_err("times out");
+        assert!(error.to_string().contains("took too long"), "{error}");
+        let twice = single(vec![message(3), message(3)], false);
+        assert_eq!(code(twice).await, Some(tonic::Code::InvalidArgument));
     }
 }

@@ -271,11 +271,12 @@ impl Served {
             request.extensions_mut().insert(ends);
         }
         let grpc = is_grpc(request.headers()) || is_grpc_path(request.uri().path());
-        let (limits, budget) = (self.limits, self.budget);
-        let request = request.map(|body| match grpc {
-            true => Body::new(Frames::new(body, limits, budget)),
+        let (parts, body) = request.into_parts();
+        let body = match grpc {
+            true => Body::new(Frames::new(parts.uri.path(), body, self.limits, self.budget)),
             false => Body::new(body),
-        });
+        };
+        let request = Request::from_parts(parts, body);
         let response = match self.pages.check(&request, self.is_encrypted) {
             Ok(()) => {
                 let answer = self.slots.answering(request, |request| self.router.oneshot(request));
