@@ -53,6 +53,7 @@ mod open_files;
 mod page_flags;
 mod query;
 mod requests;
+mod response_headers;
 mod response_slots;
 mod serve;
 mod shares;

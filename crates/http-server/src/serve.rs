@@ -32,6 +32,7 @@ use crate::limits::{
 };
 use crate::metered_socket::MeteredSocket;
 use crate::requests::{NewRequests, with_requests};
+use crate::response_headers::limit_headers;
 use crate::response_slots::ResponseSlots;
 use crate::unread::{
     ANSWERING_BYTES, AnswerMemory, ConnectionMemory, Counted, Piece, STREAM_BYTES, Unread,
@@ -277,7 +278,7 @@ impl Served {
             false => Body::new(body),
         };
         let request = Request::from_parts(parts, body);
-        let response = match self.pages.check(&request, self.is_encrypted) {
+        let mut response = match self.pages.check(&request, self.is_encrypted) {
             Ok(()) => {
                 let answer = self.slots.answering(request, |request| self.router.oneshot(request));
                 self.heavy.answering(answer).await?
@@ -290,6 +291,7 @@ impl Served {
             }
         };
         let unread = self.unread;
+        limit_headers(response.headers_mut(), &unread);
         Ok(response.map(|body| Answer { body, is_grpc: grpc, unread, _underway: underway }))
     }
 }
@@ -314,7 +316,10 @@ impl HttpBody for Answer {
         // chunks may be shared between responses, or belong to a response whose memory is already reserved in the
         // budget.
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
-        frame.map_ok(|frame| {
+        frame.map_ok(|mut frame| {
+            if let Some(trailers) = frame.trailers_mut() {
+                limit_headers(trailers, &self.unread);
+            }
             frame.map_data(|bytes| {
                 let is_own = is_own(&bytes);
                 self.unread.piece(bytes, is_own)
