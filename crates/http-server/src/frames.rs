@@ -2,6 +2,7 @@
 //! tonic limits the size of each message, but not its duration or the total memory.
 
 use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use tonic::Status;
 
 use crate::arrival::{AbortReason, Arrival};
 use crate::budget::{Budget, Charge};
+use crate::connection_limiter::lock;
 use crate::limits::Limits;
 
 /// Size of the message prefix: the compression flag and the length.
@@ -36,14 +38,28 @@ pub(crate) struct Frames<B = Incoming> {
     progress: Progress,
     /// The timer and memory charge of the message that is arriving. `None` between messages.
     arrival: Option<Arrival>,
-    /// The memory reservation of the last complete message, held until the reader polls again.
-    arrived: Charge,
+    arrived: Arrived,
     /// True if the body must consist of one message. tonic decodes that message and then waits for the end of the body,
     /// so the message counts as arriving until the body ends.
     is_single: bool,
     /// The frame that completes the single message, held back until the body ends.
     last: Option<Frame<Bytes>>,
     has_ended: bool,
+}
+
+/// The memory reservation of a stream's last complete message, held until the reader polls again or releases it. Clones
+/// share the reservation.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Arrived(Arc<Mutex<Charge>>);
+
+impl Arrived {
+    fn hold(&self, charge: Charge) {
+        *lock(&self.0) = charge;
+    }
+
+    pub(crate) fn release(&self) {
+        self.hold(Charge::default());
+    }
 }
 
 /// The position in the current message.
@@ -62,7 +78,7 @@ impl<B> Frames<B> {
     /// Wraps the body of a request to the gRPC method at `path`.
     pub(crate) fn new(path: &str, body: B, limits: Limits, budget: Budget) -> Frames<B> {
         let arrival = Some(Arrival::new(limits.body, budget.clone()));
-        let (progress, arrived) = (Progress::default(), Charge::default());
+        let (progress, arrived) = (Progress::default(), Arrived::default());
         let is_single = takes_one_message(path);
         Frames {
             body,
@@ -75,6 +91,10 @@ impl<B> Frames<B> {
             last: None,
             has_ended: false,
         }
+    }
+
+    pub(crate) fn arrived(&self) -> Arrived {
+        self.arrived.clone()
     }
 
     /// Returns whether the single message has arrived, so that only the end of the body may follow.
@@ -118,8 +138,8 @@ impl<B> Frames<B> {
                 progress.filled = 0;
                 progress.messages += 1;
                 if !self.is_single {
-                    self.arrived =
-                        self.arrival.take().map(Arrival::into_charge).unwrap_or_default();
+                    self.arrived
+                        .hold(self.arrival.take().map(Arrival::into_charge).unwrap_or_default());
                 }
             }
         }
@@ -151,7 +171,7 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
         // Release the memory of the previous message: the reader is polling again, so it has consumed that message.
-        this.arrived = Charge::default();
+        this.arrived.release();
         while !this.has_ended {
             let frame = match Pin::new(&mut this.body).poll_frame(context) {
                 Poll::Ready(Some(Ok(frame))) => frame,
@@ -167,10 +187,18 @@ where
                     return Poll::Ready(Some(Err(given_up(why).into())));
                 }
             };
+            let messages = this.progress.messages;
             if let Some(data) = frame.data_ref()
                 && let Err(status) = this.follow(data)
             {
                 return Poll::Ready(Some(Err(status.into())));
+            }
+            // A reader may pause after a complete message. Let other requests reclaim the memory that the next message
+            // has announced. If they do, a later poll reports the error.
+            if this.progress.messages > messages
+                && let Some(arrival) = &mut this.arrival
+            {
+                let _ = arrival.poll_given_up(context);
             }
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
@@ -296,5 +324,16 @@ mod tests {
         assert!(error.to_string().contains("took too long"), "{error}");
         let twice = single(vec![message(3), message(3)], false);
         assert_eq!(code(twice).await, Some(tonic::Code::InvalidArgument));
+    }
+
+    #[tokio::test]
+    async fn paused_reader_does_not_block_memory() {
+        let announced = [message(3), vec![0], 900_000_u32.to_be_bytes().to_vec()].concat();
+        for part in [announced, message(900_000)] {
+            let mut frames = frames(vec![part], true);
+            frames.frame().await.expect("a frame").expect("passes");
+            frames.arrived().release();
+            Charge::default().grow(&frames.budget, 900_000).await.expect("room");
+        }
     }
 }

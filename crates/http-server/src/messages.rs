@@ -14,7 +14,7 @@ use http_body_util::BodyExt;
 use tonic::Status;
 
 use crate::connection_limiter::lock;
-use crate::frames::PREFIX_BYTES;
+use crate::frames::{Arrived, PREFIX_BYTES};
 
 /// Size limit of requests to the reflection and health services, which tonic reads itself. They contain only a name.
 pub const SMALL_MESSAGE_BYTES: usize = 4096;
@@ -43,6 +43,7 @@ pub struct Messages {
     part: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,
+    arrived: Arrived,
 }
 
 impl Messages {
@@ -53,11 +54,25 @@ impl Messages {
     pub fn of(extensions: &Extensions, limit_bytes: usize) -> Result<Messages, Status> {
         let Detached(body) =
             extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
-        Ok(Messages::new(take(&mut *lock(body)), limit_bytes))
+        let mut messages = Messages::new(take(&mut *lock(body)), limit_bytes);
+        messages.arrived = extensions.get::<Arrived>().cloned().unwrap_or_default();
+        Ok(messages)
+    }
+
+    /// Returns the memory of the last message to the budget. Call this before a pause whose length the client controls.
+    pub fn release(&self) {
+        self.arrived.release();
     }
 
     fn new(body: Body, limit_bytes: usize) -> Messages {
-        Messages { body, limit_bytes, received: Bytes::new(), part: Vec::new(), length: None }
+        Messages {
+            body,
+            limit_bytes,
+            received: Bytes::new(),
+            part: Vec::new(),
+            length: None,
+            arrived: Arrived::default(),
+        }
     }
 
     /// Returns the next message, or `None` at the end of the stream. Cancel-safe.

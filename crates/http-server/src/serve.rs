@@ -272,9 +272,13 @@ impl Served {
             request.extensions_mut().insert(ends);
         }
         let grpc = is_grpc(request.headers()) || is_grpc_path(request.uri().path());
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let body = match grpc {
-            true => Body::new(Frames::new(parts.uri.path(), body, self.limits, self.budget)),
+            true => {
+                let frames = Frames::new(parts.uri.path(), body, self.limits, self.budget);
+                parts.extensions.insert(frames.arrived());
+                Body::new(frames)
+            }
             false => Body::new(body),
         };
         let request = Request::from_parts(parts, body);

@@ -26,6 +26,9 @@ const CALLS_MAX: usize = 256;
 /// small enough that hundreds of clients fit into the global request budget, so no call has to be rejected. A call
 /// above the limit runs while the client has no other call in progress.
 const CALLS_KIB: u32 = 2048;
+/// Maximum length of the message in a call's result. Errors can repeat fields of the call, and a client can leave
+/// [`CALLS_MAX`] results unread.
+const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
@@ -63,9 +66,9 @@ impl Api {
         let handle = &self.context.handle;
         let subscription = handle.subscribe(call, principal).await.map_err(unavailable)?;
         let stream = subscription.stream;
-        let (results, receiver) = mpsc::channel(CALLS_MAX / 2);
+        let (results, receiver) = mpsc::channel(CALLS_MAX);
         let taken = CallResult { seq, code: 200, message: String::new() };
-        let taken = results.try_send(Pending::Known(taken));
+        let taken = results.try_send(taken);
         taken.map_err(|error| Status::internal(error.to_string()))?;
         let (ended, over) = oneshot::channel();
         tokio::spawn(read_calls(calls, self.clone(), stream, over, results));
@@ -73,28 +76,23 @@ impl Api {
     }
 }
 
-/// The result of a call, which is either available already or still awaited from the leader loop.
-enum Pending {
-    Known(CallResult),
-    /// The call is queued for the leader loop.
-    PendingRequest {
-        seq: u64,
-        begun: PendingRequest,
-        held: (Charge, OwnedSemaphorePermit),
-    },
+/// A call that is queued for the leader loop.
+struct Pending {
+    seq: u64,
+    begun: PendingRequest,
+    held: (Charge, OwnedSemaphorePermit),
+    /// The place of the result among the client's unread results.
+    slot: mpsc::OwnedPermit<CallResult>,
 }
 
 impl Pending {
-    /// Waits for the result. Returns `None` if the leader loop has ended.
-    async fn result(self) -> Option<CallResult> {
-        match self {
-            Pending::Known(result) => Some(result),
-            Pending::PendingRequest { seq, begun, held } => {
-                let result = begun.answer().await.ok()?;
-                drop(held);
-                Some(to_result(seq, result))
-            }
-        }
+    /// Waits for the result and queues it, unless the leader loop has ended. Frees the call's memory even if the client
+    /// does not read.
+    async fn finish(self) {
+        let Pending { seq, begun, held, slot } = self;
+        let Ok(result) = begun.answer().await else { return };
+        drop(held);
+        slot.send(to_result(seq, result));
     }
 }
 
@@ -103,18 +101,14 @@ impl Pending {
 fn responses(
     subscription: Subscription,
     ended: oneshot::Sender<()>,
-    results: mpsc::Receiver<Pending>,
+    results: mpsc::Receiver<CallResult>,
 ) -> Responses {
     let state = (subscription, ended);
     let events = futures::stream::unfold(state, |(mut subscription, ended)| async move {
         let event = subscription.events.recv().await?;
         Some((Outgoing::Event(event), (subscription, ended)))
     });
-    // Send results as they complete, so that a rate-limited call does not delay other results.
-    let results = ReceiverStream::new(results)
-        .map(Pending::result)
-        .buffer_unordered(CALLS_MAX / 2)
-        .filter_map(|result| std::future::ready(result.map(Outgoing::Result)));
+    let results = ReceiverStream::new(results).map(Outgoing::Result);
     let merged = futures::stream::select(events, results)
         .map(|message| Ok(ConnectResponse { message: Some(message) }));
     Box::pin(merged)
@@ -127,10 +121,16 @@ async fn read_calls(
     api: Api,
     stream: StreamId,
     mut ended: oneshot::Receiver<()>,
-    results: mpsc::Sender<Pending>,
+    results: mpsc::Sender<CallResult>,
 ) {
     let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
+    // Send results as they complete, so that a rate-limited call does not delay other results.
+    let (pending, queued) = mpsc::channel::<Pending>(CALLS_MAX);
+    tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, Pending::finish));
     loop {
+        // Wait for a client with too many unread results here, where the stream holds no memory of the budget.
+        calls.release();
+        let Ok(slot) = results.clone().reserve_owned().await else { return };
         // Both arms are cancel-safe: a partly read message stays in `calls`.
         let request = tokio::select! {
             biased;
@@ -150,24 +150,19 @@ async fn read_calls(
             // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
             // reading.
             Err(status) => {
-                if results.send(Pending::Known(refused(&request, &status))).await.is_err() {
-                    return;
-                }
+                slot.send(refused(&request, &status));
                 continue;
             }
         };
         if let Err(error) = mezzo_master_core::validation::scheduler_call(&call) {
             let message = format!("Failed to validate scheduler::Call: {error}");
-            let refused = Pending::Known(CallResult { seq, code: 400, message });
-            if results.send(refused).await.is_err() {
-                return;
-            }
+            slot.send(failure(seq, 400, &message));
             continue;
         }
         let begun = api.context.handle.begin_call(Some(stream), call, task_infos).await;
         let Ok(begun) = begun else { return };
         let held = (charge, room_taken);
-        if results.send(Pending::PendingRequest { seq, begun, held }).await.is_err() {
+        if pending.send(Pending { seq, begun, held, slot }).await.is_err() {
             return;
         }
     }
@@ -224,19 +219,33 @@ fn refused(request: &Bytes, status: &Status) -> CallResult {
         Code::InvalidArgument => 400,
         _ => 503,
     };
-    CallResult { seq, code, message: status.message().to_owned() }
+    failure(seq, code, status.message())
+}
+
+fn failure(seq: u64, code: u32, message: &str) -> CallResult {
+    let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
+    CallResult { seq, code, message }
 }
 
 fn to_result(seq: u64, result: Result<Answer, Refusal>) -> CallResult {
     match result {
         Ok(Answer::Done) => CallResult { seq, code: 200, message: String::new() },
         Ok(_) => CallResult { seq, code: 202, message: String::new() },
-        Err(refusal) => {
-            CallResult { seq, code: u32::from(refusal.http_code()), message: refusal.to_string() }
-        }
+        Err(refusal) => failure(seq, u32::from(refusal.http_code()), &refusal.to_string()),
     }
 }
 
 pub(crate) fn unavailable(gone: Gone) -> Status {
     Status::unavailable(gone.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncates_message_of_result() {
+        let result = to_result(1, Err(Refusal::BadRequest("x".repeat(100_000))));
+        assert_eq!(result.message.len(), MESSAGE_BYTES_MAX);
+    }
 }
