@@ -3,8 +3,10 @@
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, header};
+use http::request::Parts;
+use http::{Extensions, StatusCode, header};
 use mezzo_access::Caller;
+use mezzo_http_server::{AnswerMemory, Counted};
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 
@@ -40,16 +42,17 @@ pub(crate) async fn answer(
     context: &Context,
     caller: &Caller,
     call: &Call,
-    headers: &HeaderMap,
+    request: &Parts,
     encoding: Encoding,
 ) -> Option<Result<Response, Response>> {
     if call.r#type() == Type::Subscribe {
-        return Some(subscribe(context, caller, encoding).await);
+        return Some(subscribe(context, caller, &request.extensions, encoding).await);
     }
     let read = read_of(call)?;
     let caller = caller.clone();
     let make = move |view: &View| snapshot(view, &caller, read).response(read, encoding);
     let made = context.readers.make(make);
+    let headers = &request.headers;
     let send = |answer| context.readers.send(answer, encoding.mime(), headers, &context.budget);
     Some(made.await.map(send))
 }
@@ -59,12 +62,16 @@ pub(crate) async fn answer(
 async fn subscribe(
     context: &Context,
     caller: &Caller,
+    extensions: &Extensions,
     encoding: Encoding,
 ) -> Result<Response, Response> {
     let (watch, mut first) = begin(context, caller.clone(), encoding).await?;
+    // A caller with restricted permissions gets its own copy of the state, which stays in memory until it has been read.
+    let own = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
+    let first_memory = AnswerMemory::count(extensions, own);
     let heartbeat = heartbeat(encoding);
     first.parts.push(heartbeat.clone());
-    let events = Events { watch, pieces: first.parts.into_iter(), heartbeat };
+    let events = Events { watch, pieces: first.parts.into_iter(), heartbeat, first_memory };
     let stream = futures::stream::unfold(events, async |mut events| {
         Some((Ok::<Bytes, std::convert::Infallible>(events.next().await?), events))
     });
@@ -78,6 +85,8 @@ struct Events {
     watch: Watch,
     pieces: std::vec::IntoIter<Bytes>,
     heartbeat: Bytes,
+    /// Counts the record SUBSCRIBED towards the memory of the connection, until its last chunk has been sent.
+    first_memory: Option<Counted>,
 }
 
 impl Events {
@@ -87,6 +96,7 @@ impl Events {
             if let Some(piece) = self.pieces.next() {
                 return Some(piece);
             }
+            drop(self.first_memory.take());
             match self.watch.records().await {
                 Ok(mut records) => {
                     if records.last() != Some(&self.heartbeat) {

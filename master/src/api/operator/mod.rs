@@ -80,9 +80,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     }
     let accepted = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
-    if let Some(answered) =
-        state_reads::answer(&context, &caller, &call, &parts.headers, accepted).await
-    {
+    if let Some(answered) = state_reads::answer(&context, &caller, &call, &parts, accepted).await {
         return answered;
     }
     // Mesos returns 202 for operations that the agent has yet to apply.
