@@ -6,18 +6,38 @@ use std::hash::Hash;
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
+
+tokio::task_local! {
+    /// The permit of the enclosing call of `with_permit`.
+    static PERMIT: Arc<OwnedSemaphorePermit>;
+}
 
 /// Locks `mutex`, even if a thread panicked while holding it.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the future
+/// therefore does not free the permit while a thread still works for that future.
+pub(crate) fn with_permit<F: Future>(
+    permit: OwnedSemaphorePermit,
+    future: F,
+) -> impl Future<Output = F::Output> {
+    PERMIT.scope(Arc::new(permit), future)
+}
+
 /// Starts `work` on a blocking thread immediately. Dropping the future does not stop the work.
 pub(crate) fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> {
-    let task = spawn_blocking(work);
+    let permit = PERMIT.try_with(Arc::clone).ok();
+    let task = spawn_blocking(move || {
+        let value = work();
+        drop(permit);
+        value
+    });
     async {
         match task.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,
@@ -56,5 +76,28 @@ impl<K: Eq + Hash, V> WeakMap<K, V> {
         let value = Arc::new(create());
         values.insert(key, Arc::downgrade(&value));
         value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures::FutureExt;
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    /// Regression test: a tenant could occupy all blocking threads by starting and cancelling slow pulls.
+    #[tokio::test]
+    async fn cancelled_future_keeps_its_permit_until_its_blocking_work_ends() {
+        let permits = Arc::new(Semaphore::new(1));
+        let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
+        let (release, released) = mpsc::channel::<()>();
+        let work = async move { blocking(move || released.recv().is_ok()).await };
+        assert!(with_permit(permit, work).now_or_never().is_none());
+        assert_eq!(permits.available_permits(), 0);
+        drop(release);
+        assert!(permits.acquire().await.is_ok());
     }
 }

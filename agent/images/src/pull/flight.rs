@@ -16,7 +16,7 @@ use super::{Progress, Pull, PullError, Reporter};
 use crate::image::Image;
 use crate::reference::Reference;
 use crate::store::Access;
-use crate::sync::WeakMap;
+use crate::sync::{WeakMap, with_permit};
 
 /// Maximum number of running pulls per tenant. There is no global limit, so a slow registry delays only the tenants
 /// that pull from it.
@@ -91,10 +91,8 @@ impl Flight {
         self.outcome.send_modify(|outcome| {
             outcome.get_or_insert_with(|| {
                 let reporter = self.reporter.clone();
-                let task = AbortOnDropHandle::new(tokio::spawn(async move {
-                    let _turn = turn;
-                    pull.run(reporter).await
-                }));
+                let run = with_permit(turn, pull.run(reporter));
+                let task = AbortOnDropHandle::new(tokio::spawn(run));
                 task.map(|result| result.unwrap_or(Err(PullError::Interrupted))).boxed().shared()
             });
         });

@@ -11,6 +11,10 @@ use rustix::io::Errno;
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
+/// Maximum number of names to look up for one path, including the names in the targets of its links. Each name may
+/// cost a system call for every directory above it in every layer, and the lookup cannot be cancelled.
+const NAMES_MAX: usize = 256;
+
 /// Maximum number of components in a path. The depth is limited because removing a tree takes one file descriptor
 /// per level.
 const DEPTH_MAX: usize = 128;
@@ -49,11 +53,12 @@ pub(super) struct Walk {
     /// The remaining components, last first.
     remaining: Vec<OsString>,
     links: usize,
+    names: usize,
 }
 
 impl Walk {
     pub(super) fn new(path: &Path) -> Walk {
-        let mut walk = Walk { current: PathBuf::new(), remaining: Vec::new(), links: 0 };
+        let mut walk = Walk { current: PathBuf::new(), remaining: Vec::new(), links: 0, names: 0 };
         walk.prepend(path);
         walk
     }
@@ -66,6 +71,10 @@ impl Walk {
                 b".." => _ = self.current.pop(),
                 b"." => {}
                 _ => {
+                    self.names += 1;
+                    if self.names > NAMES_MAX {
+                        return Err(Errno::LOOP.into());
+                    }
                     self.current.push(name);
                     if is_too_long(&self.current) {
                         return Err(Errno::NAMETOOLONG.into());

@@ -61,3 +61,17 @@ async fn refuses_a_huge_passwd_file() {
     assert_fails(agent.load("image", &image).await, "\"/etc/passwd\" is larger than 256 KiB");
     agent.assert_empty();
 }
+
+/// Regression test: links with thousands of `..` kept a thread of the agent busy long after the task was killed.
+#[tokio::test]
+async fn refuses_a_passwd_link_that_needs_too_many_lookups() {
+    let agent = Agent::new();
+    let target = format!("{}users", "x/../".repeat(300));
+    let layer = archive([
+        file("etc/x/file", ""),
+        file("etc/users", PASSWD),
+        symlink("etc/passwd", &target),
+    ]);
+    let image = TestImage::new(&[layer], Compression::None);
+    assert_fails(agent.load("image", &image).await, "could not read /etc/passwd");
+}
