@@ -10,6 +10,15 @@ use std::rc::Rc;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
+/// The record that ends the list of a ZIP64 archive: its signature, and the offsets of its own size and of the number
+/// of entries. Both fields have eight bytes.
+const END_SIGNATURE: &[u8] = b"PK\x06\x06";
+const END_SIZE_AT: usize = 4;
+const END_ENTRIES_AT: usize = 32;
+
+/// Minimum size in bytes of an entry in the list.
+const ENTRY_BYTES_MIN: u64 = 46;
+
 /// Opens an archive whose list of entries takes at most `bytes_max` bytes.
 ///
 /// # Errors
@@ -48,10 +57,30 @@ impl<R: Read> Read for Limited<R> {
     }
 }
 
-impl<R: Seek> Seek for Limited<R> {
+impl<R: Read + Seek> Seek for Limited<R> {
+    /// Uses up the limit if the new position holds an end record that announces too much. The zip crate seeks to that
+    /// record, and allocates memory for the announced sizes before it reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
-        self.input.seek(position)
+        let offset = self.input.seek(position)?;
+        if self.left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
+            let mut record = [0; END_ENTRIES_AT + 8];
+            let is_complete = self.input.read_exact(&mut record).is_ok();
+            if is_complete && announced_bytes(&record) > self.bytes_max {
+                self.left.set(Some(0));
+            }
+            self.input.seek(position)?;
+        }
+        Ok(offset)
     }
+}
+
+/// Returns the minimum size of the list that a ZIP64 end record announces, or 0 if `record` is no such record.
+fn announced_bytes(record: &[u8]) -> u64 {
+    if !record.starts_with(END_SIGNATURE) {
+        return 0;
+    }
+    let field = |at: usize| record[at..].first_chunk().copied().map_or(0, u64::from_le_bytes);
+    field(END_ENTRIES_AT).saturating_mul(ENTRY_BYTES_MIN).saturating_add(field(END_SIZE_AT))
 }
 
 #[cfg(test)]
@@ -79,5 +108,27 @@ mod tests {
         assert_eq!(content, "content");
         let refused = open(archive(300), 16 << 20).err().expect("18 MB of names");
         assert!(refused.to_string().contains("more than 16 MiB"), "{refused}");
+    }
+
+    /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB of the agent's memory.
+    #[test]
+    fn refuses_an_archive_that_announces_a_long_list() {
+        let entries = 50_000_u64;
+        let end = entries * (ENTRY_BYTES_MIN + 1);
+        let mut archive = vec![0_u8; end as usize];
+        archive.extend(END_SIGNATURE);
+        archive.extend(44_u64.to_le_bytes());
+        archive.extend([0_u8; 12]);
+        for field in [entries, entries, entries * ENTRY_BYTES_MIN, entries] {
+            archive.extend(field.to_le_bytes());
+        }
+        // The locator of the ZIP64 record, and the ordinary end record.
+        archive.extend(b"PK\x06\x07\0\0\0\0");
+        archive.extend(end.to_le_bytes());
+        archive.extend(b"\x01\0\0\0PK\x05\x06\0\0\0\0");
+        archive.extend([0xff_u8; 12]);
+        archive.extend([0_u8; 2]);
+        let refused = open(Cursor::new(archive), 2 << 20).err().expect("2.3 MB of entries");
+        assert!(refused.to_string().contains("more than 2 MiB"), "{refused}");
     }
 }
