@@ -19,7 +19,7 @@ use crate::enter::EnterPlan;
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::Plan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
-use crate::{file_systems, secrets};
+use crate::{file_systems, rootfs, secrets};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
@@ -122,6 +122,9 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
     }
     limit(child_context)?;
     plan.credentials().apply()?;
+    if spec.rootfs.is_some() && spec.user_namespace {
+        rootfs::check_working_directory().map_err(at(Step::Directory))?;
+    }
     if let Some(file) = &files.late_limit {
         write(file, &spec.late_limit).map_err(at(Step::Limits))?;
     }

@@ -6,12 +6,13 @@
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
 use mezzo_agent_sys::{Forbidden, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::stat::stat;
 use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
 use crate::mounts::{Owners, copy_of, open_or_create, path};
@@ -92,6 +93,21 @@ impl<'a> NewRoot<'a> {
         let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | MsFlags::MS_NODEV;
         mount(NONE, "/", NONE, flags, NONE)
     }
+}
+
+/// Checks that this process may search the working directory and each directory above it, up to the image's own files.
+/// Call it as the container's user. Root has entered the working directory, possibly through a directory of a volume
+/// that is closed to the user.
+///
+/// The check goes upwards, because the task controls the links in the original path. It ends with `ENAMETOOLONG` if a
+/// volume covers the root of the image.
+pub(crate) fn check_working_directory() -> Result<(), Errno> {
+    let image = stat("/")?.st_dev;
+    let mut directory = PathBuf::from(".");
+    while stat(&directory)?.st_dev != image {
+        directory.push("..");
+    }
+    Ok(())
 }
 
 /// Makes `root` the root directory and the working directory, and detaches the host's mounts.

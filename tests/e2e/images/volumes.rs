@@ -14,6 +14,31 @@ use super::{Fixture, assert_failed};
 use crate::framework::{Probe, task};
 
 #[test]
+fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
+    let host = tempfile::tempdir().expect("a temporary directory should be created");
+    for (name, mode) in [
+        ("", 0o755),
+        ("open", 0o755),
+        ("open/inner", 0o755),
+        ("closed", 0o700),
+        ("closed/inner", 0o755),
+    ] {
+        let path = host.path().join(name);
+        fs::create_dir_all(&path).expect("the directory should be created");
+        fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("chmod should succeed");
+    }
+    let path = host.path().display();
+    let fixture = Fixture::start(&[&format!("--allowed-host-paths={path}")]);
+    let mount = format!("--volume={path}:/host");
+    let open = fixture.shell(&[&mount, "--docker-option=workdir=/host/open/inner"], "pwd");
+    assert_eq!(open, "/host/open/inner");
+    fixture.assert_refused(
+        &[&mount, "--docker-option=workdir=/host/closed/inner"],
+        "cannot enter the working directory",
+    );
+}
+
+#[test]
 fn host_paths_must_be_allowed_by_the_agent() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
     let at = |name: &str| host.path().join(name).display().to_string();
