@@ -10,6 +10,10 @@ use super::{ContainerTask, Message, State, Update};
 use crate::Process;
 use crate::launch::{Cancellation, LaunchError, launch};
 
+/// Maximum number of characters of the message of a failed launch. A message may quote a name of megabytes from the task
+/// or from an archive, and the agent logs the message.
+const MESSAGE_CHARS_MAX: usize = 4096;
+
 impl ContainerTask {
     /// Launches the container and supervises it until it is destroyed.
     pub(crate) async fn launch(mut self, spec: ContainerSpec) {
@@ -89,6 +93,7 @@ impl ContainerTask {
 
     pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
         self.enter(State::NotStarted);
+        let message = shortened(message);
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
             .await;
@@ -112,5 +117,28 @@ impl ContainerTask {
             }
             ending => self.exited(ending).await,
         }
+    }
+}
+
+/// Cuts out the middle of a long message. The start names the step that failed, and the end names the cause.
+fn shortened(message: String) -> String {
+    let length = message.chars().count();
+    if length <= MESSAGE_CHARS_MAX {
+        return message;
+    }
+    let kept = MESSAGE_CHARS_MAX / 2 - 1;
+    message.chars().take(kept).chain(['…']).chain(message.chars().skip(length - kept)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MESSAGE_CHARS_MAX, shortened};
+
+    #[test]
+    fn shortens_only_a_long_message() {
+        assert_eq!(shortened("no such file".to_owned()), "no such file");
+        let message = shortened(format!("the entry {} is a pipe", "é".repeat(1 << 20)));
+        assert!(message.chars().count() <= MESSAGE_CHARS_MAX);
+        assert!(message.starts_with("the entry é") && message.ends_with("é is a pipe"));
     }
 }
