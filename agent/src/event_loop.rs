@@ -469,7 +469,9 @@ impl Running {
                     return;
                 };
                 mezzo_fault_points::hit!("agent.master.sending");
-                if let Err(error) = handle.send(*message) {
+                let core = &self.agent.core;
+                if let Err(error) = handle.send(*message, |framework| core.principal_of(framework))
+                {
                     tracing::warn!(%error, "closing the link to the master");
                     self.link = None;
                 }
@@ -498,7 +500,8 @@ impl Running {
             Effect::ExecutorEvent { stream, event, .. } => {
                 // `send` disconnects an executor whose queue is full. The result can be ignored, because the core
                 // learns of the disconnect through `ExecutorMessage::Gone`.
-                self.executors.send(stream, *event);
+                let core = &self.agent.core;
+                self.executors.send(stream, *event, |framework| core.principal_of(framework));
             }
             Effect::CloseExecutor { stream, reason, .. } => {
                 tracing::debug!(stream = stream.0, reason, "closing the stream to an executor");

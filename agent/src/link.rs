@@ -15,6 +15,7 @@ use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master};
 use mezzo_replicated_log_election::{
     Address, Detector, LEADER_METADATA, LeaderSearch, Locator, LocatorError, Pauses,
 };
+use mezzo_types::FrameworkId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio_stream::StreamExt;
@@ -91,12 +92,17 @@ pub(crate) struct LinkHandle {
 pub(crate) struct Congested;
 
 impl LinkHandle {
-    pub(crate) fn send(&self, message: AgentToMaster) -> Result<(), Congested> {
+    pub(crate) fn send<'a>(
+        &self,
+        message: AgentToMaster,
+        principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
+    ) -> Result<(), Congested> {
         let message = match &message.message {
             Some(agent_to_master::Message::ExecutorMessage(of_executor)) => {
-                let framework = of_executor.framework_id.as_str().into();
+                let framework = FrameworkId::from(of_executor.framework_id.as_str());
+                let principal = principal_of(&framework);
                 let bytes = of_executor.data.len();
-                let Some(message) = self.memory.hold(&framework, bytes, message) else {
+                let Some(message) = self.memory.hold(&framework, principal, bytes, message) else {
                     tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
                          already queued for the master");
                     return Ok(());
@@ -548,7 +554,7 @@ mod tests {
             let (link, handle) = comes_up(&mut inbox).await;
             assert!(link.0 > last, "link ids must increase");
             last = link.0;
-            handle.send(AgentToMaster::default()).unwrap();
+            handle.send(AgentToMaster::default(), |_| None).unwrap();
             let Some(LinkEvent::Message { link, .. }) = inbox.recv().await else {
                 panic!("the master's answer must arrive")
             };
@@ -602,10 +608,10 @@ mod tests {
             AgentToMaster { message: Some(agent_to_master::Message::ExecutorMessage(message)) }
         };
         for _ in 0..20 {
-            handle.send(message("greedy")).unwrap();
+            handle.send(message("greedy"), |_| None).unwrap();
         }
-        handle.send(message("other")).unwrap();
-        handle.send(AgentToMaster::default()).unwrap();
+        handle.send(message("other"), |_| None).unwrap();
+        handle.send(AgentToMaster::default(), |_| None).unwrap();
         drop(handle);
         let mut arrived = 0;
         while waiting.recv().await.is_some() {

@@ -1,7 +1,7 @@
 //! [`Core`]: the agent's state, and the dispatch of inputs and timers to its components.
 
 use mezzo_proto::v1;
-use mezzo_types::{IdSource, Now, Resources};
+use mezzo_types::{FrameworkId, IdSource, Now, Resources};
 
 use crate::config::Config;
 use crate::containers::{Containers, Orphans};
@@ -152,6 +152,11 @@ impl Core {
     /// Returns the agent's description; `id` is unset before the first registration.
     pub fn info(&self) -> Option<&v1::AgentInfo> {
         Some(self.identity.info())
+    }
+
+    /// Returns the principal of a framework that has tasks or executors on this agent.
+    pub fn principal_of(&self, framework: &FrameworkId) -> Option<&str> {
+        self.frameworks.principal(framework)
     }
 
     /// Returns the agent's resources, including reservations and volumes.

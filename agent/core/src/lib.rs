@@ -85,6 +85,6 @@ pub use executors::{ExecutorPhase, ExecutorRefusal, validate_call};
 pub use identity::compatibility::RecoverError;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;
-pub use memory_budget::MemoryBudget;
+pub use memory_budget::{FrameworkBudget, MemoryBudget};
 pub use recovery::Checkpoint;
 pub use statistics::Statistics;

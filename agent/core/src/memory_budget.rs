@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_types::FrameworkId;
+
 /// A memory budget that several holders, such as frameworks, share. Once the budget is used up, only holders that have
 /// less than an equal share get more. The largest holders are therefore refused first, and a new holder always gets
 /// memory.
@@ -53,9 +55,82 @@ impl<K: Ord + Clone> MemoryBudget<K> {
     }
 }
 
+/// A [`MemoryBudget`] for frameworks. Once the budget is used up, a framework also gets memory while its principal has less
+/// than an equal share of all principals. Otherwise a principal with hundreds of frameworks could shrink the share of every
+/// other framework to almost nothing.
+#[derive(Debug)]
+pub struct FrameworkBudget {
+    frameworks: MemoryBudget<FrameworkId>,
+    principals: MemoryBudget<Option<String>>,
+    /// The principal that is charged for each framework that holds memory. A framework can gain a principal later.
+    charged: BTreeMap<FrameworkId, Option<String>>,
+}
+
+impl FrameworkBudget {
+    /// Creates a budget of `max` bytes for all frameworks together, and `max_per_framework` for each.
+    pub fn new(max: usize, max_per_framework: usize) -> Self {
+        FrameworkBudget {
+            frameworks: MemoryBudget::new(max, max_per_framework),
+            principals: MemoryBudget::new(max, max),
+            charged: BTreeMap::new(),
+        }
+    }
+
+    /// Returns whether the framework may take `bytes` more.
+    pub fn fits(&self, framework: &FrameworkId, principal: Option<&str>, bytes: usize) -> bool {
+        if self.frameworks.fits(framework, bytes) {
+            return true;
+        }
+        let charged = self.charged.get(framework).cloned();
+        let charged = charged.unwrap_or_else(|| principal.map(str::to_owned));
+        self.of(framework).saturating_add(bytes) <= self.frameworks.max_per_holder
+            && self.principals.fits(&charged, bytes)
+    }
+
+    /// Charges memory to a framework and its principal, even beyond the limit.
+    pub fn take(&mut self, framework: &FrameworkId, principal: Option<&str>, bytes: usize) {
+        if bytes > 0 {
+            let charged = self.charged.entry(framework.clone());
+            self.principals.take(charged.or_insert_with(|| principal.map(str::to_owned)), bytes);
+            self.frameworks.take(framework, bytes);
+        }
+    }
+
+    pub fn give_back(&mut self, framework: &FrameworkId, bytes: usize) {
+        let own = self.of(framework);
+        let Some(charged) = self.charged.get(framework) else { return };
+        self.principals.give_back(charged, bytes.min(own));
+        self.frameworks.give_back(framework, bytes);
+        if bytes >= own {
+            self.charged.remove(framework);
+        }
+    }
+
+    /// Returns the bytes that a framework has taken.
+    pub fn of(&self, framework: &FrameworkId) -> usize {
+        self.frameworks.of(framework)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_frameworks_of_one_principal_leave_a_share_for_other_principals() {
+        let mut budget = FrameworkBudget::new(1000, 400);
+        let greedy: Vec<_> = (0..100).map(|id| FrameworkId::from(id.to_string())).collect();
+        for framework in &greedy {
+            budget.take(framework, Some("greedy"), 10);
+        }
+        let new = FrameworkId::from("new");
+        assert!(budget.fits(&new, Some("other"), 400) && !budget.fits(&new, Some("other"), 401));
+        assert!(budget.fits(&new, Some("greedy"), 9) && !budget.fits(&new, Some("greedy"), 10));
+        for framework in &greedy {
+            budget.give_back(framework, 10);
+        }
+        assert!(budget.charged.is_empty() && budget.principals.by_holder.is_empty());
+    }
 
     #[test]
     fn new_holder_gets_equal_share_despite_greedy_holders() {

@@ -83,7 +83,9 @@ impl Core {
         let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
             return false;
         };
-        let own_record = self.updates.push(now, key, status, self.output.position().next());
+        let principal = self.frameworks.principal(&key.0);
+        let own_record =
+            self.updates.push(now, key, principal, status, self.output.position().next());
         let in_task_record = own_record.is_none();
         changes.extend(own_record);
         in_task_record || state_changed

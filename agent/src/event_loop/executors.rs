@@ -171,9 +171,15 @@ impl Executors {
     }
 
     /// Queues an event for an executor. If the queue is full, disconnects the executor and returns false.
-    pub(crate) fn send(&mut self, stream: ExecutorStreamId, event: ExecutorEvent) -> bool {
+    pub(crate) fn send<'a>(
+        &mut self,
+        stream: ExecutorStreamId,
+        event: ExecutorEvent,
+        principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
+    ) -> bool {
         let Some((framework, events)) = self.streams.get(&stream) else { return true };
-        let sent = match self.memory.hold(framework, event.bytes(), event) {
+        let sent = match self.memory.hold(framework, principal_of(framework), event.bytes(), event)
+        {
             // Ignore a closed stream here: the event loop learns about it through `ExecutorMessage::Gone`.
             Some(event) => {
                 !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
@@ -229,7 +235,7 @@ mod tests {
         let message = event::Message { data: vec![7; 4 << 20].into() };
         let event =
             || ExecutorEvent::Other(Event { message: Some(message.clone()), ..Event::default() });
-        let sent = (0..100).take_while(|_| executors.send(stream, event())).count();
+        let sent = (0..100).take_while(|_| executors.send(stream, event(), |_| None)).count();
         assert_eq!(sent, 31);
         let mut received = 0;
         while subscription.next().await.is_some() {
@@ -237,16 +243,19 @@ mod tests {
         }
         assert_eq!(received, sent);
         let framework = FrameworkId::new("");
-        assert!(executors.memory.hold(&framework, 100 << 20, ()).is_some(), "the memory is free");
+        assert!(
+            executors.memory.hold(&framework, None, 100 << 20, ()).is_some(),
+            "the memory is free"
+        );
     }
 
     #[tokio::test]
     async fn disconnects_executor_that_does_not_read() {
         let (mut executors, mut subscription, stream, mut messages) = subscribed().await;
         for _ in 0..STREAM_EVENTS_MAX {
-            assert!(executors.send(stream, event()));
+            assert!(executors.send(stream, event(), |_| None));
         }
-        assert!(!executors.send(stream, event()), "the queue is full");
+        assert!(!executors.send(stream, event(), |_| None), "the queue is full");
         // The events queued before the disconnect still arrive; then the stream ends.
         let mut received = 0;
         while subscription.next().await.is_some() {

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_agent_core::MemoryBudget;
+use mezzo_agent_core::FrameworkBudget;
 use mezzo_types::FrameworkId;
 
-/// Tracks queued bytes per framework. Cheap to clone.
+/// Tracks queued bytes per framework and principal. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct WaitingMemory(Arc<Mutex<MemoryBudget<FrameworkId>>>);
+pub(crate) struct WaitingMemory(Arc<Mutex<FrameworkBudget>>);
 
 /// A message whose memory is counted until the connection has taken it.
 #[derive(Debug)]
@@ -27,27 +27,28 @@ struct Counted {
 impl WaitingMemory {
     /// Counts up to `max` bytes for all frameworks together, and up to `max_of_one` for each.
     pub(crate) fn new(max: usize, max_of_one: usize) -> Self {
-        WaitingMemory(Arc::new(Mutex::new(MemoryBudget::new(max, max_of_one))))
+        WaitingMemory(Arc::new(Mutex::new(FrameworkBudget::new(max, max_of_one))))
     }
 
     /// Charges a message to the framework's budget. Returns `None` if it does not fit.
     pub(crate) fn hold<T>(
         &self,
         framework: &FrameworkId,
+        principal: Option<&str>,
         bytes: usize,
         message: T,
     ) -> Option<Waiting<T>> {
         let mut budget = self.budget();
-        if !budget.fits(framework, bytes) {
+        if !budget.fits(framework, principal, bytes) {
             return None;
         }
-        budget.take(framework, bytes);
+        budget.take(framework, principal, bytes);
         drop(budget);
         let memory = Counted { memory: self.clone(), framework: framework.clone(), bytes };
         Some(Waiting { message, _memory: Some(memory) })
     }
 
-    fn budget(&self) -> MutexGuard<'_, MemoryBudget<FrameworkId>> {
+    fn budget(&self) -> MutexGuard<'_, FrameworkBudget> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -57,7 +57,7 @@ impl Core {
         framework: &FrameworkId,
         status: v1::TaskStatus,
     ) -> Result<v1::TaskStatus, ExecutorRefusal> {
-        if self.updates.fits(framework, &status) {
+        if self.updates.fits(framework, self.frameworks.principal(framework), &status) {
             return Ok(status);
         }
         let bytes = self.updates.backlog_bytes(framework);

@@ -12,7 +12,7 @@ use crate::descriptions::Descriptions;
 use crate::effect::{Change, ViewChange};
 use crate::executors::Executors;
 use crate::invariants::Violation;
-use crate::memory_budget::MemoryBudget;
+use crate::memory_budget::FrameworkBudget;
 use crate::output::Output;
 use crate::tasks::Tasks;
 
@@ -27,7 +27,7 @@ const MEMBERS_MAX: usize = 16_000;
 #[derive(Debug)]
 pub(crate) struct Frameworks {
     by_id: BTreeMap<FrameworkId, Framework>,
-    memory: MemoryBudget<FrameworkId>,
+    memory: FrameworkBudget,
     /// Number of tasks and executors of all frameworks.
     members: usize,
 }
@@ -46,7 +46,7 @@ impl Frameworks {
     pub(crate) fn new() -> Self {
         Frameworks {
             by_id: BTreeMap::new(),
-            memory: MemoryBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+            memory: FrameworkBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
             members: 0,
         }
     }
@@ -57,6 +57,10 @@ impl Frameworks {
 
     pub(crate) fn info(&self, id: &FrameworkId) -> Option<&Arc<v1::FrameworkInfo>> {
         Some(&self.by_id.get(id)?.info)
+    }
+
+    pub(crate) fn principal(&self, id: &FrameworkId) -> Option<&str> {
+        self.info(id)?.principal.as_deref()
     }
 
     pub(crate) fn infos(&self) -> impl Iterator<Item = &v1::FrameworkInfo> {
@@ -88,7 +92,7 @@ impl Frameworks {
         }
         output.view(ViewChange::Framework(id.clone(), info.clone()));
         let info_bytes = memory_of(&*info);
-        self.memory.take(id, info_bytes);
+        self.memory.take(id, info.principal.as_deref(), info_bytes);
         if let Some(framework) = self.by_id.get_mut(id) {
             self.memory.give_back(id, framework.info_bytes);
             framework.info = info;
@@ -107,13 +111,14 @@ impl Frameworks {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members += 1;
         self.members += 1;
-        self.memory.take(id, bytes);
+        self.memory.take(id, framework.info.principal.as_deref(), bytes);
     }
 
     pub(crate) fn resize_member(&mut self, id: &FrameworkId, old_bytes: usize, new_bytes: usize) {
         if old_bytes != new_bytes {
+            let principal = self.by_id.get(id).and_then(|of| of.info.principal.as_deref());
             self.memory.give_back(id, old_bytes);
-            self.memory.take(id, new_bytes);
+            self.memory.take(id, principal, new_bytes);
         }
     }
 
@@ -131,7 +136,7 @@ impl Frameworks {
         info: &v1::FrameworkInfo,
         bytes: usize,
     ) -> Result<(), String> {
-        if self.memory.fits(id, bytes) || self.fits_share_of_principal(id, info, bytes) {
+        if self.memory.fits(id, info.principal.as_deref(), bytes) {
             return Ok(());
         }
         Err(format!(
@@ -141,22 +146,6 @@ impl Frameworks {
             self.memory.of(id) >> 20,
             bytes.div_ceil(1024)
         ))
-    }
-
-    /// Returns whether the framework's principal stays within an equal share of all principals. Without this share, a principal with
-    /// hundreds of frameworks would shrink the share of every other framework to a few tasks.
-    fn fits_share_of_principal(
-        &self,
-        id: &FrameworkId,
-        info: &v1::FrameworkInfo,
-        bytes: usize,
-    ) -> bool {
-        let mut by_principal = BTreeMap::from([(&info.principal, bytes)]);
-        for (id, framework) in &self.by_id {
-            *by_principal.entry(&framework.info.principal).or_default() += self.memory.of(id);
-        }
-        self.memory.of(id) + bytes <= FRAMEWORK_BYTES_MAX
-            && by_principal[&info.principal] <= ALL_BYTES_MAX / by_principal.len()
     }
 
     /// Checks that a framework may add `count` tasks and executors to the agent, which holds at most `MEMBERS_MAX`. The

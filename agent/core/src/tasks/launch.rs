@@ -137,7 +137,7 @@ impl Core {
         bytes: usize,
     ) -> Result<(), Failure> {
         self.updates
-            .check_capacity(framework)
+            .check_capacity(framework, info.principal.as_deref())
             .and_then(|()| self.frameworks.check_memory(framework, info, bytes))
             .and_then(|()| self.frameworks.check_count(info, count))
             .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
@@ -157,7 +157,8 @@ impl Core {
         let may_stay = self.frameworks.check_count(&framework, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
         let status = self.failure_status(now, key, failure);
-        if may_stay && self.updates.check_capacity(&key.0).is_ok() {
+        let principal = self.frameworks.principal(&key.0);
+        if may_stay && self.updates.check_capacity(&key.0, principal).is_ok() {
             return self.report(now, key, status, changes);
         }
         // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without

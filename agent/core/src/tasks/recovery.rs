@@ -54,7 +54,8 @@ impl Core {
             return self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
         }
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
-        let invalid_updates = self.updates.recover(now, &key, record.updates, updates);
+        let principal = self.frameworks.principal(&key.0);
+        let invalid_updates = self.updates.recover(now, &key, principal, record.updates, updates);
         let lost_description = record.summarized;
         self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
         // Not every update rewrites the task record, so its latest status may be outdated.

@@ -20,7 +20,7 @@ use super::limit_nesting;
 use crate::effect::Change;
 use crate::input::LinkId;
 use crate::invariants::Violation;
-use crate::memory_budget::MemoryBudget;
+use crate::memory_budget::FrameworkBudget;
 use crate::output::Output;
 use crate::tasks::{Task, TaskKey, Tasks};
 
@@ -37,7 +37,7 @@ const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Updates {
     streams: UpdateStreams<TaskKey, Pending>,
-    memory: MemoryBudget<FrameworkId>,
+    memory: FrameworkBudget,
 }
 
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ impl Updates {
     pub(crate) fn new(backoff: Backoff) -> Self {
         Updates {
             streams: UpdateStreams::new(backoff),
-            memory: MemoryBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+            memory: FrameworkBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
         }
     }
 
@@ -72,13 +72,22 @@ impl Updates {
         self.memory.of(framework)
     }
 
-    pub(crate) fn fits(&self, framework: &FrameworkId, status: &v1::TaskStatus) -> bool {
-        self.memory.fits(framework, memory_of(status))
+    pub(crate) fn fits(
+        &self,
+        framework: &FrameworkId,
+        principal: Option<&str>,
+        status: &v1::TaskStatus,
+    ) -> bool {
+        self.memory.fits(framework, principal, memory_of(status))
     }
 
     /// Checks that the updates of another task would fit into the framework's backlog.
-    pub(crate) fn check_capacity(&self, framework: &FrameworkId) -> Result<(), String> {
-        if self.memory.fits(framework, TASK_BYTES) {
+    pub(crate) fn check_capacity(
+        &self,
+        framework: &FrameworkId,
+        principal: Option<&str>,
+    ) -> Result<(), String> {
+        if self.memory.fits(framework, principal, TASK_BYTES) {
             return Ok(());
         }
         Err(format!(
@@ -100,6 +109,7 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
+        principal: Option<&str>,
         status: v1::TaskStatus,
         after: Position,
     ) -> Option<Change> {
@@ -109,7 +119,7 @@ impl Updates {
             number,
             status: Some(status.clone()),
         });
-        let queued = self.enqueue(now, key, status, after, number);
+        let queued = self.enqueue(now, key, principal, status, after, number);
         debug_assert!(
             queued,
             "a status update must have a unique uuid and must not follow a terminal update"
@@ -138,6 +148,7 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
+        principal: Option<&str>,
         status: v1::TaskStatus,
         after: Position,
         number: Option<u64>,
@@ -148,7 +159,7 @@ impl Updates {
         let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
             == Ok(Pushed::Queued);
         if queued {
-            self.memory.take(&key.0, bytes);
+            self.memory.take(&key.0, principal, bytes);
         }
         queued
     }
@@ -158,6 +169,7 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
+        principal: Option<&str>,
         inline: Vec<v1::TaskStatus>,
         records: &mut UpdateRecords,
     ) -> u64 {
@@ -171,7 +183,8 @@ impl Updates {
             inline.partition(|(_, status)| is_terminal(status.state()));
         let mut invalid = 0;
         for (number, status) in first.into_iter().chain(separate).chain(terminal) {
-            invalid += u64::from(!self.enqueue(now, key, status, Position::NONE, number));
+            invalid +=
+                u64::from(!self.enqueue(now, key, principal, status, Position::NONE, number));
         }
         invalid
     }

@@ -114,6 +114,30 @@ fn full_backlogs_do_not_starve_other_frameworks() {
     assert!(!refused, "a terminal update is always accepted");
 }
 
+/// The attack: one principal's frameworks fill the backlog, which shrinks the equal share of every other framework.
+#[test]
+fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
+    let mut world = World::registered();
+    let mut fill = |principal: &str, number: u64| {
+        let framework_id = v1::FrameworkId { value: number.to_string() };
+        let for_framework = |call: Call| Call { framework_id: framework_id.clone(), ..call };
+        let owner = v1::FrameworkInfo {
+            id: Some(framework_id.clone()),
+            principal: Some(principal.into()),
+            ..framework_info(&[])
+        };
+        world.run_with(&member("t"), true, owner);
+        let updates = (1..=10).map(|uuid| large(TaskState::TaskRunning, uuid)).collect();
+        let subscribe = for_framework(subscribe_call(&[], updates));
+        world.executor_call(Some(ExecutorStreamId(number)), subscribe);
+        world.effects.clear();
+        world.core.updates.backlog_bytes(&(&framework_id).into()) / LARGE
+    };
+    let greedy: Vec<usize> = (1..=5).map(|number| fill("greedy", number)).collect();
+    assert!(greedy[4] < 10, "the backlog should be full: {greedy:?}");
+    assert_eq!(fill("other", 6), 10);
+}
+
 /// The attack: a framework launches tasks that cannot run, and never acknowledges the rejections.
 #[test]
 fn rejection_is_sent_once_when_backlog_is_full() {
