@@ -84,7 +84,12 @@ pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
 /// encoded length.
 pub fn memory_of<T: Required>(message: &T) -> usize {
     let bytes = message.encode_to_vec();
-    decoded_size::<T>(&bytes).unwrap_or(bytes.len())
+    match decoded_size::<T>(&bytes) {
+        Ok(memory) => memory,
+        // A message that was decoded can still exceed the limit here, because its new encoding can be longer.
+        Err(DecodeError::TooLarge { limit }) => limit + bytes.len(),
+        Err(_) => bytes.len(),
+    }
 }
 
 /// The fields of a message type that the scan must visit: required fields, nested messages, and fields whose values

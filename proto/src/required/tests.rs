@@ -236,3 +236,11 @@ fn counts_copies_of_split_messages() {
     let limit = super::MAX_DECODED_BYTES;
     assert_eq!(super::decoded_size::<ContainerId>(&id), Err(DecodeError::TooLarge { limit }));
 }
+
+/// Regression test: a message above the limit counted only with its encoded length, so it passed every memory budget.
+#[test]
+fn memory_of_message_above_limit_exceeds_limit() {
+    let count = super::MAX_DECODED_BYTES / size_of::<crate::v1::TaskInfo>() + 1;
+    let group = crate::v1::TaskGroupInfo { tasks: vec![Default::default(); count] };
+    assert!(super::memory_of(&group) > super::MAX_DECODED_BYTES);
+}
