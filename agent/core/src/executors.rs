@@ -46,6 +46,7 @@ pub(crate) use self::executor::Executor;
 pub use self::executor::ExecutorPhase;
 pub(crate) use self::launch::ExecutorLaunch;
 pub(crate) use self::table::Executors;
+pub use self::update::REPLAYED_UPDATES_MAX;
 pub use self::validation::validate_call;
 use crate::core::Core;
 use crate::effect::{Change, ExecutorEvent, ViewChange};

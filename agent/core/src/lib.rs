@@ -81,7 +81,7 @@ pub use effect::{
     Change, Effect, ExecutorAnswer, ExecutorEvent, ExecutorView, Persist, TaskForExecutor,
     TaskStage, TaskView, ViewChange,
 };
-pub use executors::{ExecutorPhase, ExecutorRefusal, validate_call};
+pub use executors::{ExecutorPhase, ExecutorRefusal, REPLAYED_UPDATES_MAX, validate_call};
 pub use identity::compatibility::RecoverError;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;

@@ -76,13 +76,14 @@ impl Api {
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let taken = CallResult { seq: first.seq, code: 200, message: String::new() };
         results.try_send(taken).map_err(|error| Status::internal(error.to_string()))?;
-        // The event stream owns `ended`. When the stream is dropped, `over` resolves and `read_calls` stops.
+        // The event stream owns `ended`. When the stream ends or is dropped, `over` resolves and `read_calls` stops.
         let (ended, over) = oneshot::channel::<()>();
         tokio::spawn(read_calls(calls, self.clone(), authorization, over, results));
-        let events = executor::events(subscription).map(move |event| {
-            let _held = &ended;
+        let events = executor::events(subscription).map(|event| {
             executor::field(RESPONSE_EVENT, &executor::encode(&event, Encoding::Protobuf))
         });
+        let end = futures::stream::once(async move { drop(ended) });
+        let events = events.chain(end.filter_map(|()| std::future::ready(None::<Bytes>)));
         let results = ReceiverStream::new(receiver).map(|result| {
             let mut bytes = BytesMut::new();
             bytes.put(executor::field(RESPONSE_RESULT, &result.encode_to_vec()));

@@ -1,6 +1,6 @@
 //! The queue, timer and recent acknowledgements of one stream.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_types::Uuid16;
@@ -22,6 +22,8 @@ pub struct Update<B> {
 pub(crate) struct Stream<B> {
     /// Unacknowledged updates; the first is in flight.
     pub(crate) queue: VecDeque<Update<B>>,
+    /// The uuids of the updates in `queue`.
+    pub(crate) queued: BTreeSet<Uuid16>,
     /// Recently acknowledged uuids, oldest first.
     pub(crate) acknowledged: VecDeque<Uuid16>,
     /// True once a terminal update was pushed.
@@ -36,6 +38,7 @@ impl<B> Stream<B> {
     pub(crate) fn new(wait: Duration) -> Self {
         Stream {
             queue: VecDeque::new(),
+            queued: BTreeSet::new(),
             acknowledged: VecDeque::new(),
             ending: false,
             wait,
@@ -44,7 +47,7 @@ impl<B> Stream<B> {
     }
 
     pub(crate) fn knows(&self, uuid: Uuid16) -> bool {
-        self.acknowledged.contains(&uuid) || self.queue.iter().any(|update| update.uuid == uuid)
+        self.acknowledged.contains(&uuid) || self.queued.contains(&uuid)
     }
 
     pub(crate) fn remember(&mut self, uuid: Uuid16) {

@@ -97,6 +97,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
             return Err(PushError::AfterTerminal);
         }
         stream.ending = update.terminal;
+        stream.queued.insert(update.uuid);
         stream.queue.push_back(update);
         if stream.queue.len() == 1 {
             self.send_first(now, &key);
@@ -137,6 +138,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
         let terminal = first.terminal;
         stream.queue.pop_front();
+        stream.queued.remove(&uuid);
         stream.remember(uuid);
         stream.wait = self.backoff.first;
         if let Some(due) = stream.due_ns.take() {

@@ -30,7 +30,11 @@ impl Core {
             self.executors.update(key, Executor::subscribe);
             self.persist_executor(key, Vec::new());
         }
-        self.replay_updates(now, key, subscribe.unacknowledged_updates);
+        if !self.replay_updates(now, key, subscribe.unacknowledged_updates) {
+            let reason = "the executor must subscribe again with its remaining updates";
+            self.executors.update(key, |executor| executor.close_stream(reason, &mut self.output));
+            return;
+        }
         let received =
             subscribe.unacknowledged_tasks.iter().map(|task| TaskId::from(&task.task_id));
         for task in self.undeliverable_tasks(key, &received.collect()) {

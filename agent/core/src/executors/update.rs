@@ -14,6 +14,10 @@ use crate::core::Core;
 use crate::tasks::{KillCause, Task, TaskKey};
 use crate::updates::limit_nesting;
 
+/// Maximum number of updates that one SUBSCRIBE gets acknowledged. Each update can cost an event and a task record, which are
+/// a thousand times larger than the update. The acknowledgements must also fit into the executor's event queue.
+pub const REPLAYED_UPDATES_MAX: usize = 1000;
+
 impl Core {
     /// Accepts a status update from an executor. Some updates are acknowledged without being forwarded: duplicates, and
     /// updates of tasks that have ended, are unknown or belong to a removed framework.
@@ -97,12 +101,14 @@ impl Core {
 
     /// Handles the unacknowledged updates that an executor resends in SUBSCRIBE. Updates up to and including a task's
     /// latest status are duplicates, even if the agent no longer remembers their uuids.
+    ///
+    /// Returns `false` if updates are left over after [`REPLAYED_UPDATES_MAX`] acknowledgements.
     pub(super) fn replay_updates(
         &mut self,
         now: Now,
         key: &ExecutorKey,
         updates: Vec<call::Update>,
-    ) {
+    ) -> bool {
         let mut known: BTreeMap<TaskId, usize> = BTreeMap::new();
         for (at, update) in updates.iter().enumerate() {
             let id = TaskId::from(&update.status.task_id);
@@ -112,12 +118,17 @@ impl Core {
                 known.insert(id, at);
             }
         }
+        let mut acknowledged = 0;
         for (at, update) in updates.into_iter().enumerate() {
+            if acknowledged == REPLAYED_UPDATES_MAX {
+                return false;
+            }
             let id = TaskId::from(&update.status.task_id);
             let uuid = update.status.uuid.as_deref().and_then(Uuid16::from_slice);
             match (known.get(&id), uuid) {
                 (Some(last), Some(uuid)) if at <= *last => {
                     self.acknowledge_to_executor(key, &id, uuid);
+                    acknowledged += 1;
                 }
                 // Mesos skips invalid updates here instead of refusing the call.
                 _ if super::validation::update(&update.status, &key.1).is_err() => {
@@ -125,9 +136,13 @@ impl Core {
                 }
                 // Ignore the error for a full backlog. The update stays unacknowledged, so the executor sends it again
                 // with its next SUBSCRIBE.
-                _ => drop(self.executor_update(now, key, update.status)),
+                _ => {
+                    acknowledged +=
+                        usize::from(self.executor_update(now, key, update.status).is_ok())
+                }
             }
         }
+        true
     }
 
     fn acknowledge_to_executor(&mut self, key: &ExecutorKey, task: &TaskId, uuid: Uuid16) {

@@ -191,3 +191,20 @@ fn subscribed_event_has_expected_fields() {
     assert_eq!(subscribed.agent_info.id.unwrap().value, "S0");
     assert!(subscribed.container_id.is_some());
 }
+
+/// The attack: a SUBSCRIBE with very many small updates, each of which causes a much larger event.
+#[test]
+fn limits_updates_acknowledged_per_subscribe() {
+    let (mut world, _) = World::with_executor();
+    let mut subscribe = |stream: u64, count: usize| {
+        let updates = vec![status("unknown", TaskState::TaskRunning, 1); count];
+        world.executor_call(Some(ExecutorStreamId(stream)), subscribe_call(&["t"], updates));
+        let lines = executor_lines(&mut world);
+        let acknowledged = lines.iter().filter(|line| line.contains("ACKNOWLEDGED")).count();
+        let closed = format!("close executor {stream}:");
+        (acknowledged, lines.iter().any(|line| line.starts_with(&closed)))
+    };
+    let limit = crate::REPLAYED_UPDATES_MAX;
+    assert_eq!(subscribe(2, 2 * limit), (limit, true));
+    assert_eq!(subscribe(3, limit), (limit, false));
+}
