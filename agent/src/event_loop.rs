@@ -173,7 +173,9 @@ impl Agent {
                     None => return Err(LoopError::Containers),
                 },
                 // Cancel-safe, as above. The event loop continues if the API has shut down and the channel is closed.
-                Some(message) = inbox.executors.recv() => running.executor_message(message),
+                Some(message) = inbox.executors.recv(), if running.executors.has_room() => {
+                    running.executor_message(message);
+                }
                 // Cancel-safe. The channel cannot close, because `running` holds the sender.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
                 () = sleep_until(running.agent.clock, timeout) => {
@@ -201,7 +203,9 @@ impl Agent {
                     running.container_event(event);
                 } else if let Ok(event) = inbox.links.try_recv() {
                     running.link_event(event);
-                } else if let Ok(message) = inbox.executors.try_recv() {
+                } else if running.executors.has_room()
+                    && let Ok(message) = inbox.executors.try_recv()
+                {
                     running.executor_message(message);
                 } else {
                     break;

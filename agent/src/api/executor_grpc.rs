@@ -67,7 +67,7 @@ impl Api {
         Authenticated::record(&extensions, &call.framework_id.value);
         let subscribed = self.context.executors.subscribe(call, container).await;
         let subscription = subscribed
-            .map_err(|gone| Status::unavailable(gone.to_string()))?
+            .map_err(|error| Status::unavailable(error.to_string()))?
             .map_err(|refusal| match refusal {
                 // The token belongs to an earlier run of the executor, so use a code that clients do not retry.
                 ExecutorRefusal::Earlier(_) => Status::permission_denied(refusal.to_string()),
@@ -106,7 +106,7 @@ impl Api {
         match self.context.executors.call(call, container).await {
             Ok(Ok(ExecutorAnswer::Accepted | ExecutorAnswer::Subscribed)) => (202, String::new()),
             Ok(Err(refusal)) => code_of(&refusal),
-            Err(gone) => (503, gone.to_string()),
+            Err(error) => (503, error.to_string()),
         }
     }
 }

@@ -16,7 +16,7 @@ use mezzo_proto::v1::executor::{Call, call};
 
 use super::encoding::{Encoding, Refusal};
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
-use crate::event_loop::executors::{Gone, Subscription};
+use crate::event_loop::executors::{Subscription, Unavailable};
 
 /// Answers one POST.
 pub(super) async fn handle(context: Context, request: Request) -> Response {
@@ -35,16 +35,17 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     Authenticated::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
         let accepted = Encoding::accepted(&parts.headers)?;
-        let subscription = context.executors.subscribe(call, container).await.map_err(gone)?;
+        let subscription =
+            context.executors.subscribe(call, container).await.map_err(unavailable)?;
         return Ok(stream(subscription.map_err(refused)?, accepted));
     }
-    let taken = context.executors.call(call, container).await.map_err(gone)?;
+    let taken = context.executors.call(call, container).await.map_err(unavailable)?;
     taken.map_err(refused)?;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
-fn gone(gone: Gone) -> Refusal {
-    Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: gone.to_string() }
+fn unavailable(error: Unavailable) -> Refusal {
+    Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: error.to_string() }
 }
 
 fn refused(refusal: ExecutorRefusal) -> Refusal {

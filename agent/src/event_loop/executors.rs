@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mezzo_agent_core::{
-    ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, RequestId,
+    ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, REPLAYED_UPDATES_MAX,
+    RequestId,
 };
 use mezzo_proto::v1::executor::{Call, call};
+use mezzo_proto::{MAX_DECODED_BYTES, memory_of};
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -23,6 +25,13 @@ const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
+/// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the largest call.
+const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
+/// Estimated memory of the records and events that a call, or an update in a SUBSCRIBE, can cause.
+const EFFECT_BYTES: usize = 128 << 10;
+/// Maximum memory of the unanswered calls that the event loop has taken, with their effects. On a full or slow disk these
+/// effects wait in memory, even if the callers disconnect.
+const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
 
@@ -30,7 +39,9 @@ type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
 #[derive(Debug)]
 pub(crate) enum ExecutorMessage {
     Call {
-        call: Box<Call>,
+        call: Waiting<Box<Call>>,
+        /// Estimated memory of the call and its effects.
+        bytes: usize,
         /// The container named in the call's token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
         answer: oneshot::Sender<Answer>,
@@ -41,23 +52,31 @@ pub(crate) enum ExecutorMessage {
     Gone(ExecutorStreamId),
 }
 
-/// The event loop has stopped because the agent is shutting down.
+/// The reason why a call did not reach the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the agent is shutting down")]
-pub(crate) struct Gone;
+pub(crate) enum Unavailable {
+    #[error("the agent is shutting down")]
+    ShuttingDown,
+    #[error(
+        "the queued calls of the framework's executors use too much of the agent's memory; try again"
+    )]
+    Busy,
+}
 
 /// Sends executor calls to the event loop. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ExecutorHandle {
     inbox: mpsc::Sender<ExecutorMessage>,
     next_stream: Arc<AtomicU64>,
+    memory: WaitingMemory,
 }
 
 impl ExecutorHandle {
     /// Creates a handle, and the receiver from which the event loop reads its messages.
     pub(crate) fn new() -> (Self, mpsc::Receiver<ExecutorMessage>) {
         let (inbox, messages) = mpsc::channel(CALLS_MAX);
-        (ExecutorHandle { inbox, next_stream: Arc::new(AtomicU64::new(1)) }, messages)
+        let memory = WaitingMemory::new(CALL_BYTES_MAX, MAX_DECODED_BYTES);
+        (ExecutorHandle { inbox, next_stream: Arc::new(AtomicU64::new(1)), memory }, messages)
     }
 
     /// Carries out a call other than SUBSCRIBE.
@@ -65,8 +84,8 @@ impl ExecutorHandle {
         &self,
         call: Call,
         container: Option<ContainerId>,
-    ) -> Result<Answer, Gone> {
-        self.send(call, container, None).await
+    ) -> Result<Answer, Unavailable> {
+        self.queue(call, container, None).await?.await.map_err(|_| Unavailable::ShuttingDown)
     }
 
     /// Sends a SUBSCRIBE call to the event loop. If the call is accepted, returns the executor's event stream.
@@ -74,27 +93,34 @@ impl ExecutorHandle {
         &self,
         call: Call,
         container: Option<ContainerId>,
-    ) -> Result<Result<Subscription, ExecutorRefusal>, Gone> {
+    ) -> Result<Result<Subscription, ExecutorRefusal>, Unavailable> {
         debug_assert!(call.r#type() == call::Type::Subscribe);
         let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
-        // Create the subscription before sending, so that its `Drop` reports the stream's end even if this future is
+        let answer = self.queue(call, container, Some((stream, sender))).await?;
+        // Create the subscription before waiting, so that its `Drop` reports the stream's end even if this future is
         // cancelled.
         let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
-        let answer = self.send(call, container, Some((stream, sender))).await?;
+        let answer = answer.await.map_err(|_| Unavailable::ShuttingDown)?;
         Ok(answer.map(|_| subscription))
     }
 
-    async fn send(
+    /// Queues a call for the event loop. Returns the receiver of its answer.
+    async fn queue(
         &self,
         call: Call,
         container: Option<ContainerId>,
         stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
-    ) -> Result<Answer, Gone> {
+    ) -> Result<oneshot::Receiver<Answer>, Unavailable> {
+        let (framework, call_bytes) = (FrameworkId::from(&call.framework_id), memory_of(&call));
+        let updates = call.subscribe.as_ref().map_or(0, |of| of.unacknowledged_updates.len());
+        let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
+        let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
+        let call = call.ok_or(Unavailable::Busy)?;
         let (answer, receiver) = oneshot::channel();
-        let message = ExecutorMessage::Call { call: Box::new(call), container, answer, stream };
-        self.inbox.send(message).await.map_err(|_| Gone)?;
-        receiver.await.map_err(|_| Gone)
+        let message = ExecutorMessage::Call { call, bytes, container, answer, stream };
+        self.inbox.send(message).await.map_err(|_| Unavailable::ShuttingDown)?;
+        Ok(receiver)
     }
 }
 
@@ -129,7 +155,9 @@ impl Drop for Subscription {
 pub(crate) struct Executors {
     streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
     memory: WaitingMemory,
-    requests: HashMap<RequestId, oneshot::Sender<Answer>>,
+    /// The reply channel and the estimated memory of each unanswered call.
+    requests: HashMap<RequestId, (oneshot::Sender<Answer>, usize)>,
+    unanswered_bytes: usize,
     last_request: u64,
 }
 
@@ -139,8 +167,14 @@ impl Executors {
             streams: HashMap::new(),
             memory: WaitingMemory::new(EVENT_BYTES_MAX, FRAMEWORK_EVENT_BYTES_MAX),
             requests: HashMap::new(),
+            unanswered_bytes: 0,
             last_request: 0,
         }
+    }
+
+    /// Returns whether the event loop may take another message. If not, it must first answer earlier calls.
+    pub(crate) fn has_room(&self) -> bool {
+        self.unanswered_bytes < UNANSWERED_BYTES_MAX
     }
 
     /// Converts a message to an input for the core, and tracks its stream and reply channel.
@@ -150,10 +184,12 @@ impl Executors {
                 self.streams.remove(&stream);
                 Input::ExecutorGone { stream }
             }
-            ExecutorMessage::Call { call, container, answer, stream } => {
+            ExecutorMessage::Call { call, bytes, container, answer, stream } => {
+                let call = call.take();
+                self.unanswered_bytes += bytes;
                 self.last_request += 1;
                 let request = RequestId(self.last_request);
-                self.requests.insert(request, answer);
+                self.requests.insert(request, (answer, bytes));
                 let stream = stream.map(|(stream, events)| {
                     self.streams.insert(stream, ((&call.framework_id).into(), events));
                     stream
@@ -165,7 +201,8 @@ impl Executors {
 
     pub(crate) fn answer(&mut self, request: RequestId, answer: Answer) {
         // The caller may have disconnected meanwhile.
-        if let Some(waiting) = self.requests.remove(&request) {
+        if let Some((waiting, bytes)) = self.requests.remove(&request) {
+            self.unanswered_bytes -= bytes;
             let _ = waiting.send(answer);
         }
     }
@@ -247,6 +284,26 @@ mod tests {
             executors.memory.hold(&framework, None, 100 << 20, ()).is_some(),
             "the memory is free"
         );
+    }
+
+    /// The attack: an executor sends large calls and disconnects, while a full disk delays all answers.
+    #[tokio::test]
+    async fn bounds_memory_of_abandoned_calls() {
+        let (handle, mut messages) = ExecutorHandle::new();
+        let message = Some(call::Message { data: vec![7; 33 << 20].into() });
+        let call = Call { message, ..Call::default() };
+        for _ in 0..7 {
+            assert!(handle.queue(call.clone(), None, None).await.is_ok());
+        }
+        assert_eq!(handle.queue(call, None, None).await.err(), Some(Unavailable::Busy));
+        let mut executors = Executors::new();
+        for _ in 0..2 {
+            assert!(executors.has_room());
+            executors.take(messages.recv().await.unwrap());
+        }
+        assert!(!executors.has_room());
+        executors.answer(RequestId(1), Ok(ExecutorAnswer::Accepted));
+        assert!(executors.has_room());
     }
 
     #[tokio::test]
