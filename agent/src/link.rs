@@ -34,6 +34,8 @@ const OUTGOING_MAX: usize = 65_536;
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
+/// Bytes that each queued executor message counts in addition to its data. This limits the number of small messages.
+const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 /// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
@@ -101,8 +103,11 @@ impl LinkHandle {
             Some(agent_to_master::Message::ExecutorMessage(of_executor)) => {
                 let framework = FrameworkId::from(of_executor.framework_id.as_str());
                 let principal = principal_of(&framework);
-                let bytes = of_executor.data.len();
-                let Some(message) = self.memory.hold(&framework, principal, bytes, message) else {
+                let bytes = of_executor.data.len() + MESSAGE_OVERHEAD_BYTES;
+                // Keep half of the queue for other messages, because an overflow closes the link for all frameworks.
+                let has_room = self.outgoing.capacity() > OUTGOING_MAX / 2;
+                let held = self.memory.hold(&framework, principal, bytes, message);
+                let Some(message) = held.filter(|_| has_room) else {
                     tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
                          already queued for the master");
                     return Ok(());
@@ -593,6 +598,23 @@ mod tests {
         assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link == first));
     }
 
+    /// The attack: executors overflow the queue with empty messages, so that the agent loses its link.
+    #[tokio::test]
+    async fn empty_executor_messages_do_not_close_link() {
+        let (outgoing, _waiting) = mpsc::channel(OUTGOING_MAX);
+        let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
+        let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
+        for number in 0..2 * OUTGOING_MAX {
+            let message = mezzo_proto::internal::v1::ExecutorMessage {
+                framework_id: (number / 1000).to_string(),
+                ..Default::default()
+            };
+            let message = Some(agent_to_master::Message::ExecutorMessage(message));
+            handle.send(AgentToMaster { message }, |_| None).unwrap();
+        }
+        assert!(handle.outgoing.capacity() >= OUTGOING_MAX / 2);
+    }
+
     /// The attack: executors send large messages faster than the master takes them.
     #[tokio::test]
     async fn bounds_queued_executor_messages() {
@@ -603,7 +625,7 @@ mod tests {
             let message = mezzo_proto::internal::v1::ExecutorMessage {
                 framework_id: framework.to_owned(),
                 executor_id: "e".to_owned(),
-                data: vec![7; 4 << 20].into(),
+                data: vec![7; (4 << 20) - MESSAGE_OVERHEAD_BYTES].into(),
             };
             AgentToMaster { message: Some(agent_to_master::Message::ExecutorMessage(message)) }
         };
