@@ -27,6 +27,9 @@ use super::virtual_path::{Named, SandboxPath};
 /// Limits concurrent directory listings, which may have thousands of entries.
 static LISTS: HeavyWork = HeavyWork::new();
 
+/// Maximum length of the path of a listed directory. Every entry of the listing repeats the path.
+const LISTED_PATH_BYTES_MAX: usize = 4096;
+
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
 const PIECE_BYTES: u64 = 16 * 4096;
 
@@ -50,6 +53,12 @@ impl Files {
         path: &str,
         write: impl FnOnce(Vec<FileInfo>) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
+        if path.len() > LISTED_PATH_BYTES_MAX {
+            return Err(Refusal::bad(format!(
+                "The path has {} bytes: it may have at most {LISTED_PATH_BYTES_MAX}.\n",
+                path.len()
+            )));
+        }
         self.check(caller, path)?;
         let (files, path) = (self.clone(), path.to_owned());
         let list = move || {
@@ -393,6 +402,19 @@ mod tests {
             let (code, _, body) = get("notes", "/files/read", query).await;
             let body: Value = serde_json::from_str(&body).unwrap();
             assert_eq!((code, body), (200, json!({ "offset": offset, "data": data })), "{query}");
+        }
+    }
+
+    /// The attack: a huge agent id in a real path, which the agent ignores but repeats for every entry.
+    #[tokio::test]
+    async fn list_rejects_long_path() {
+        let (work, files) = sandbox();
+        let caller = Caller::new(None, Default::default());
+        for (agent_bytes, code) in [(10, None), (100_000, Some(StatusCode::BAD_REQUEST))] {
+            let path =
+                format!("{}/slaves/{}/{RUN}", work.path().display(), "x".repeat(agent_bytes));
+            let listed = files.list(&caller, &path, |infos| infos).await;
+            assert_eq!(listed.err().map(|refusal| refusal.code), code);
         }
     }
 
