@@ -80,8 +80,11 @@ impl Master {
             (Some(FromAgent::ExecutorExited(exited)), Some(agent)) => {
                 self.executor_exited(now, &agent, &exited);
             }
-            (Some(FromAgent::TaskList(list)), Some(agent)) => {
-                self.describe_tasks(now, &agent, &list.tasks);
+            (Some(FromAgent::TaskList(mut list)), Some(agent)) => {
+                match crate::size::reported_tasks([&mut list.tasks]) {
+                    Ok(()) => self.describe_tasks(now, &agent, &list.tasks),
+                    Err(message) => self.refuse_link(link, &message, false),
+                }
             }
             (Some(FromAgent::FrameworkEnded(ended)), Some(agent)) => {
                 self.framework_ended(now, &agent, &ended.framework_id.into());

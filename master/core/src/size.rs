@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_proto::internal::v1::Register;
+use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_proto::{memory_of, v1};
+use mezzo_proto::{decoded_size, memory_of, v1};
 use mezzo_types::{RESOURCES_MAX, Resources, check_attribute_sizes, user_of};
 use prost::Message;
 
@@ -307,6 +307,31 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
     let executors = register.executors.iter().filter_map(|of| of.executor_info.as_ref());
     tasks.map(|task| count(&task.resources)).sum::<usize>()
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
+}
+
+/// Maximum memory of the decoded tasks in one message of an agent. Agents keep their lists below half of this limit.
+const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
+
+/// Checks the memory that an agent's task lists take when they are decoded, and removes the tasks that cannot be measured.
+/// The tasks arrive as bytes, so the limit for decoding the message does not cover them.
+pub(crate) fn reported_tasks<'a>(
+    lists: impl IntoIterator<Item = &'a mut Vec<AgentTask>>,
+) -> Result<(), String> {
+    let mut total = 0;
+    for list in lists {
+        list.retain(|task| {
+            let Ok(bytes) = decoded_size::<v1::TaskInfo>(&task.task_info) else { return false };
+            total += bytes.saturating_sub(size_of::<v1::TaskInfo>());
+            true
+        });
+    }
+    if total <= REPORTED_TASKS_BYTES_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "the tasks that the agent reports take {total} bytes of memory: the limit is \
+         {REPORTED_TASKS_BYTES_MAX}; kill some of the tasks"
+    ))
 }
 
 /// Checks the size of an agent's registration. `is_known` takes a framework id and a task id, and returns whether the

@@ -51,6 +51,11 @@ impl Master {
             );
             return self.refuse_link(link, &message, false);
         }
+        if let Err(message) =
+            size::reported_tasks([&mut register.tasks, &mut register.ending_tasks])
+        {
+            return self.refuse_link(link, &message, false);
+        }
         let is_known = |framework: &str, task: &str| {
             self.frameworks.get(framework).is_some_and(|of| of.tasks().contains(task))
         };

@@ -170,3 +170,21 @@ fn budget_suffices_for_a_large_cluster() {
         "one principal cannot evict the agents of other principals from the registry"
     );
 }
+
+/// The attack: reported tasks that consist of empty list elements, which grow a hundredfold when they are decoded.
+#[test]
+fn limits_decoded_size_of_reported_tasks() {
+    let reported = |mebibytes: usize| {
+        let volume = v1::Volume { mode: v1::volume::Mode::Rw as i32, ..v1::Volume::default() };
+        let volumes = vec![volume; (1 << 20) / size_of::<v1::Volume>()];
+        let container = v1::ContainerInfo { volumes, ..v1::ContainerInfo::default() };
+        let info = v1::TaskInfo { container: Some(container), ..v1::TaskInfo::default() };
+        // Protobuf merges concatenated messages, and appends their lists.
+        let task_info = info.encode_to_vec().repeat(mebibytes).into();
+        mezzo_proto::internal::v1::AgentTask { task_info, ..Default::default() }
+    };
+    let mut tasks = vec![reported(1), reported(300)];
+    assert_eq!(crate::size::reported_tasks([&mut tasks]), Ok(()));
+    assert_eq!(tasks.len(), 1);
+    assert!(crate::size::reported_tasks([&mut vec![reported(100); 6]]).is_err());
+}

@@ -1,7 +1,7 @@
 //! [`Size`]: the quantities that the master limits in a registration. See `master/core/src/size.rs` and `docs/limits.md`.
 
-use mezzo_proto::decoded_size;
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
+use mezzo_proto::{decoded_size, v1};
 use prost::{Message, encoding};
 
 /// Ratio of the master's limits on a message: 256 MiB in memory after decoding, to 64 MiB on the wire.
@@ -44,6 +44,12 @@ impl Size {
         encoding::message::encode(REGISTER, lists, &mut message);
         let decoded = decoded_size::<AgentToMaster>(&message).ok()?;
         let decoded = decoded.saturating_sub(size_of::<AgentToMaster>() + size_of::<Register>());
+        // The master decodes the descriptions of tasks in a second step.
+        let described = lists.tasks.iter().chain(&lists.ending_tasks).map(|task| {
+            let bytes = decoded_size::<v1::TaskInfo>(&task.task_info).unwrap_or_default();
+            bytes.saturating_sub(size_of::<v1::TaskInfo>() + task.task_info.len())
+        });
+        let decoded = decoded + described.sum::<usize>();
         Some(Size {
             bytes: message.len().max(decoded.div_ceil(DECODED_BYTES_PER_BYTE)),
             ranges,
