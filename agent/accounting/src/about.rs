@@ -11,7 +11,8 @@ use crate::pins::Pins;
 
 const MAP: &str = "ABOUT";
 
-/// Reads the [`About`] record that the previous agent stored, if there is one.
+/// Reads the [`About`] record that a previous run of the agent stored, if there is one. The record says which eBPF
+/// object the attached programs came from, and to which cgroup they are attached.
 pub(crate) fn read(pins: &Pins) -> Option<About> {
     let map = BpfMap::open(&pins.map(MAP)).ok()?;
     let bytes = map.get(0u32.as_bytes()).ok()??;

@@ -34,7 +34,8 @@ pub struct Options {
     pub root: PathBuf,
     /// This agent's directory in a bpffs, such as `/sys/fs/bpf/mezzo/<agent id>`; created if missing.
     pub pins: PathBuf,
-    /// Maximum number of tasks. Maps adopted from an earlier agent keep their capacity.
+    /// Maximum number of tasks that the eBPF maps can hold. Maps that a previous run of the agent created keep their
+    /// old capacity.
     pub capacity: u32,
     /// Keep run-queue delays as histograms too.
     pub delays: bool,
@@ -179,7 +180,8 @@ impl Accounting {
         self.maps.counters.map.max_entries()
     }
 
-    /// Adds a task before any process enters its cgroup, or updates a task's grant and keeps its counters.
+    /// Adds a task before any process enters its cgroup. For a known task, updates the allowed ports and devices and
+    /// keeps the counters.
     ///
     /// # Errors
     /// Fails if a map is full or cannot be updated. A new task is then removed from all maps.
@@ -224,8 +226,9 @@ impl Accounting {
         self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first)
     }
 
-    /// Denies these ports to all tasks, regardless of their [`PortPolicy`](crate::PortPolicy), until accounting is
-    /// opened with no task running. This keeps a task from impersonating a daemon while the daemon restarts.
+    /// Forbids all tasks to bind these ports, regardless of their [`PortPolicy`](crate::PortPolicy). This keeps a task
+    /// from impersonating a daemon while the daemon restarts. The ports stay forbidden until [`Accounting::open`] is
+    /// called while no task is running.
     ///
     /// # Errors
     /// Fails if the map cannot be read or updated.

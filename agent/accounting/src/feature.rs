@@ -7,7 +7,7 @@ use std::fmt;
 /// An eBPF feature. A host can support each feature independently of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
-    /// Bytes and packets, by family and protocol; round-trip times.
+    /// Network traffic: bytes and packets by IP version and transport protocol, and TCP round-trip times.
     Network,
     /// TCP retransmissions.
     Retransmits,
@@ -110,7 +110,7 @@ pub enum Status {
 /// The way in which an earlier agent's programs and maps were adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeOver {
-    /// Nothing was pinned.
+    /// The bpffs had no programs or maps from an earlier agent, so new programs and maps were created.
     Fresh,
     /// The same programs were attached and were kept. Counters continue.
     Reused,

@@ -198,12 +198,12 @@ impl KernelTypes {
 /// Returns the number of bytes that follow the 12-byte header of a type of this `kind` with `count` members.
 fn extra(kind: u32, count: usize) -> Option<usize> {
     Some(match kind {
-        // Integer, variable, declaration tag.
+        // The BTF kinds `INT` (1), `VAR` (14) and `DECL_TAG` (17) have one extra 32-bit word.
         1 | 14 | 17 => 4,
         kind::ARRAY => 12,
-        // Structure, union, section of data, enumeration of 64 bits.
+        // Structs, unions and the BTF kinds `DATASEC` (15) and `ENUM64` (19) have 12 bytes per member.
         kind::STRUCT | kind::UNION | 15 | 19 => count * 12,
-        // Enumeration, prototype.
+        // The BTF kind `ENUM` (6) has 8 bytes per value, and a function prototype has 8 bytes per parameter.
         6 | kind::FUNCTION_PROTOTYPE => count * 8,
         0..=18 => 0,
         _ => return None,

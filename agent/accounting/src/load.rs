@@ -74,8 +74,8 @@ impl Loaded {
     }
 
     fn attach_one(&mut self, program: &Program, root: &Root, pins: &Pins) -> Result<(), String> {
-        // Check the tracepoint's signature before the field offsets. If both are wrong, the signature is the more
-        // useful reason to report.
+        // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
+        // fields. If both checks would fail, the missing argument is the more useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
             (program.place, &self.types)
             && let Ok(name) = name.to_str()

@@ -1,8 +1,10 @@
-//! Offsets in kernel structures, which the programs receive as global variables.
+//! Finds the offsets of fields in the running kernel's structs. The offsets differ between kernels, so the eBPF
+//! programs receive them in global variables.
 
 use crate::kernel_types::KernelTypes;
 
-/// Global variable, and the field whose offset it holds.
+/// Each entry names a global variable of the eBPF programs, and the kernel struct field whose offset that variable
+/// holds.
 const FIELDS: &[(&str, &str)] = &[
     ("TASK_RUN_DELAY", "task_struct.sched_info.run_delay"),
     ("TASK_PID", "task_struct.pid"),
@@ -35,7 +37,8 @@ const FIELDS: &[(&str, &str)] = &[
 const STRIDES: &[(&str, [&str; 2])] =
     &[("MM_COUNT_STRIDE", ["mm_struct.rss_stat", "mm_struct.rss_stat.count"])];
 
-/// Every global variable with its value; `None` where this kernel has no such field.
+/// The name and value of each global variable that tells the eBPF programs the layout of a kernel struct. The value is
+/// `None` if the field was not found in this kernel.
 #[derive(Debug)]
 pub struct Offsets(Vec<(&'static str, Option<u32>)>);
 
@@ -49,7 +52,7 @@ impl Offsets {
         Offsets(fields.chain(strides).collect())
     }
 
-    /// Returns all variables, with 0 for unknown offsets.
+    /// Returns the name and value of each global variable of the eBPF programs. An unknown offset has the value 0.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, u32)> {
         self.0.iter().map(|(name, value)| (*name, value.unwrap_or(0)))
     }

@@ -32,7 +32,8 @@ pub enum ContainerEvent {
     Updated { container: ContainerId, grant: u64, result: Result<(), String> },
     /// The container exceeded a resource limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
-    /// The result of a check. Answers each check unless the container ended meanwhile.
+    /// The result of a health check or a general check. Sent once for each requested check, unless the container ends
+    /// first.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
     /// The command ended. Its child processes may still be running.
     Exited { container: ContainerId, ending: Ending },

@@ -17,7 +17,8 @@ pub enum DeviceGuard {
 }
 
 impl Shared {
-    /// Returns this machine's mechanism. The first call blocks until eBPF is set up, and logs any fallback.
+    /// Returns the mechanism that restricts device access on this machine: eBPF, the devices controller of cgroup v1,
+    /// or none. The first call blocks until eBPF is set up, and logs a message if eBPF cannot be used.
     pub(crate) fn device_guard(&self) -> &DeviceGuard {
         self.device_guard.get_or_init(|| {
             if self.accounts.guards_devices() {
@@ -63,7 +64,8 @@ impl Shared {
         }
     }
 
-    /// Returns the mechanism that enforces `devices`, or `None` if they are unrestricted. May block.
+    /// Returns the mechanism (eBPF or cgroup v1) that restricts a container to `devices`. Returns `None` if `devices`
+    /// allows all devices. May block.
     pub(crate) fn guard_of(&self, devices: &Devices) -> Option<&DeviceGuard> {
         matches!(devices, Devices::Only(_)).then(|| self.device_guard())
     }

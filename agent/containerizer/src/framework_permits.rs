@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-/// Gives each framework its own fixed number of slots, so that no framework waits for another.
+/// One semaphore per framework, each with the same number of permits. A framework that uses up its permits does not
+/// delay other frameworks.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
     per_framework: usize,
@@ -18,7 +19,7 @@ impl FrameworkPermits {
         FrameworkPermits { per_framework, frameworks: Mutex::default() }
     }
 
-    /// Waits until the framework has a free slot. Cancel-safe.
+    /// Waits for a permit of the framework's semaphore. Cancel-safe.
     pub(crate) async fn acquire(
         &self,
         framework: &FrameworkId,

@@ -55,7 +55,7 @@ impl Containerizer {
         &self.shared.boot_id
     }
 
-    /// Returns the paths that a container will use, for its record.
+    /// Returns the paths that a container will use. The agent stores them in the container's checkpoint record.
     pub fn paths(
         &self,
         agent: &AgentId,
@@ -202,7 +202,8 @@ impl Containerizer {
         }
     }
 
-    /// Releases the GPUs, exit file and launcher entry of a destroyed container whose record was deleted.
+    /// Releases the GPUs of a destroyed container, deletes its exit status file, and removes it from the launcher's
+    /// list. Call it after the agent has deleted the container's checkpoint record.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
@@ -225,7 +226,8 @@ impl Containerizer {
             if let Some(client) = shared.link.existing()
                 && let Err(e) = client.forget(id.as_str())
             {
-                // This is expected if an earlier launcher started the container.
+                // This error is expected if the launcher was restarted after the container's launch, because the new
+                // launcher does not know the container.
                 tracing::debug!(
                     container = %id, error = chain(&e),
                     "the launcher could not remove a destroyed container from its list"
@@ -252,11 +254,13 @@ impl Containerizer {
         let mut recovered =
             self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
         self.shared.accounts.begin(std::mem::take(&mut recovered));
-        // Detect and log the mechanism that restricts devices now, instead of at the first launch.
+        // Find out now whether eBPF or cgroup v1 restricts device access. Any warning then appears at startup instead
+        // of at the first launch.
         self.find_device_guard();
     }
 
-    /// Detects the mechanism that restricts devices. May create a cgroup.
+    /// Finds out on a blocking thread whether eBPF or cgroup v1 restricts device access. May create the agent's root
+    /// cgroup in the v1 devices hierarchy. Returns `None` if the `devices` isolator is not in use.
     fn find_device_guard(&self) -> Option<task::JoinHandle<()>> {
         let shared = Arc::clone(&self.shared);
         let is_needed = shared.isolators.names().contains(&"devices");
@@ -310,7 +314,8 @@ impl Containerizer {
         }
     }
 
-    /// Returns the mechanism that restricts devices; `None` during detection or without device isolation.
+    /// Returns the mechanism (eBPF, cgroup v1 or none) that restricts device access. Returns `None` if the agent has
+    /// not determined the mechanism, for example because the `devices` isolator is not in use.
     pub fn device_guard(&self) -> Option<DeviceGuard> {
         self.shared.device_guard.get().cloned()
     }
@@ -358,8 +363,8 @@ impl Containerizer {
     /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still
     /// running, they and the launcher stay.
     pub async fn stop_and_clean_up(&self) {
-        // Just after startup, the detection of the device control mechanism may still be running. Wait for it, or it
-        // would leave its cgroup behind.
+        // Just after startup, a background thread may still be choosing between eBPF and cgroup v1 for device access
+        // control. Wait for that thread, because it could otherwise create a cgroup after this cleanup.
         if let Some(found) = self.find_device_guard() {
             let _ = found.await;
         }

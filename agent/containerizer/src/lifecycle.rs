@@ -33,7 +33,7 @@ pub(crate) use update::Update;
 pub(crate) enum State {
     /// The launch request has not been sent to the launcher, or the launch failed.
     NotStarted,
-    /// The launcher has the request and will report the outcome.
+    /// The launch request was sent to the launcher, which has not reported yet whether the command started.
     Requested,
     Running(Process),
     Ended,
@@ -46,7 +46,7 @@ pub(crate) struct ContainerTask {
     sandbox: PathBuf,
     mailbox: mpsc::Receiver<Message>,
     state: State,
-    /// The connection that carried the launch request.
+    /// The connection to the launcher over which this container's launch request was sent.
     launcher: Weak<LauncherClient>,
     /// Resolves when the running command breaches a limit.
     breach: BoxFuture<'static, Limitation>,
@@ -54,10 +54,11 @@ pub(crate) struct ContainerTask {
     exit: ExitWatch,
     /// True once a breached limit was reported. At most one breach is reported per container.
     limitation_reported: bool,
-    /// Output that is still in the pipes while the command is killed.
+    /// The command's output pipes and log files. They are held open while the container is killed, so that the output
+    /// left in the pipes can still be written to the logs.
     last_output: Option<LastOutput>,
     checks: JoinSet<()>,
-    /// Signals and updates that arrived before the container was ready for them.
+    /// Signals that arrived before the command started. They are sent once the command runs.
     deferred_signals: Vec<i32>,
     deferred_updates: Vec<Update>,
 }
@@ -148,7 +149,8 @@ impl ContainerTask {
         matches!(self.state, State::Requested | State::Running(_))
     }
 
-    /// Changes the state. Isolators see a process, and watch limits, only while the command runs.
+    /// Changes the container's state. In `Running`, makes the container's process known to the isolators and starts
+    /// watching for exceeded limits. Any other state clears the process and stops the watch.
     fn enter(&mut self, state: State) {
         self.state = state;
         let process = if let State::Running(process) = state { Some(process) } else { None };

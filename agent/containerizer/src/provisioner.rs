@@ -58,7 +58,8 @@ pub(crate) struct WritableLayer {
 pub(crate) struct Provisioner {
     images: Images,
     directory: PathBuf,
-    /// Containers that may hold an image lease or a directory. Containers that are not listed need no cleanup.
+    /// Containers that may have a directory of writable layers, or images that are protected from garbage collection.
+    /// Other containers need no cleanup.
     containers: Mutex<BTreeSet<ContainerId>>,
     has_mount_points: AtomicBool,
 }

@@ -91,7 +91,8 @@ pub(crate) async fn recover(
     Ok(all)
 }
 
-/// Combines the records, the launcher's list and the cgroups.
+/// Finds all containers of the agent's previous run. A container is found if it has a checkpoint record, is in the
+/// launcher's list, or has a cgroup.
 fn find_all(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, StartError> {
     let listed = list_launcher(shared)?;
     let listed = BTreeMap::from_iter(listed.iter().map(|entry| (entry.id.as_str(), entry)));
@@ -125,7 +126,8 @@ fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError
     }
 }
 
-/// Inspects one container, and registers its cgroup and its GPUs.
+/// Determines the state of one container after a restart of the agent, and registers its cgroup and its GPUs. `listed`
+/// is the container's entry in the launcher's list.
 fn find(
     shared: &Shared,
     id: ContainerId,
@@ -222,7 +224,8 @@ fn account(shared: &Shared, record: &ContainerRecord) -> Option<(Holder, Contain
     Some((holder, container.cgroup.clone(), grant))
 }
 
-/// Adds the exit status and the breach of a limit that only the kernel saw while the agent was down.
+/// Completes a recovered container's state with events that happened while the agent was down. Takes a missing exit
+/// status from eBPF accounting, and asks the isolators whether the container has exceeded a limit.
 fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) {
     if let Observed::Ended { ending: ending @ Ending::Unknown, .. } = observed
         && let Some(status) = shared.accounts.ended(id)

@@ -15,7 +15,8 @@ use tokio::runtime::Handle;
 
 /// Maximum size of one secret in bytes.
 const MAX_BYTES: u64 = 128 << 10;
-/// Subdirectories of `--secrets`: for all tasks, and per role.
+/// Subdirectory of `--secrets` with the secrets that every task may read. `OF_ROLES` names the subdirectory with the
+/// secrets of each role.
 const FOR_ALL: &str = "all";
 const OF_ROLES: &str = "roles";
 
@@ -73,7 +74,8 @@ pub(crate) struct Recipient<'a> {
 }
 
 impl Secrets {
-    /// Opens the source that `--secrets` names. A plugin socket needs a tokio runtime.
+    /// Opens the source of secrets that `--secrets` names: a directory, or the socket of a resolver plugin. For a
+    /// plugin, this must be called within a tokio runtime.
     pub fn new(place: Option<&Path>) -> Self {
         let Some(place) = place else { return Secrets::Nowhere };
         if let Some(socket) = plugin_socket(place) {
@@ -85,7 +87,7 @@ impl Secrets {
         Secrets::Directory(place.to_owned())
     }
 
-    /// Returns whether resolving waits for another process.
+    /// Returns whether secrets come from a resolver plugin, which may take a long time to answer.
     pub(crate) fn may_be_slow(&self) -> bool {
         matches!(self, Secrets::Resolver(_))
     }

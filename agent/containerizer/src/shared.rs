@@ -142,7 +142,8 @@ impl Shared {
         let _ = self.events.send(event).await;
     }
 
-    /// Releases a container's images in the background, because its writable layer may have millions of files.
+    /// Allows garbage collection of a container's images again, and deletes its writable layers. Runs in the
+    /// background, because a writable layer may have millions of files.
     pub(crate) fn release_images(self: &Arc<Self>, container: ContainerId) {
         let shared = Arc::clone(self);
         tokio::spawn(async move {

@@ -124,7 +124,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Moves destroyed volumes aside and schedules their deletion. A missing volume was already moved.
+    /// Moves the directories of destroyed volumes to `volumes/.removed`, and schedules their deletion. A missing
+    /// directory is not an error, because an earlier call has already moved it.
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
             let moved = place(&self.work_dir, volume).and_then(|place| {
@@ -150,7 +151,8 @@ pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<VolumeLocation
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
-    // Id and role were validated when the resource was parsed, so they cannot escape the directory.
+    // The volume's id and role were validated when the resource was parsed, so the path built from them cannot lead out
+    // of the `volumes` directory.
     let role = role.replace('/', " ");
     if role.len() > NAME_MAX {
         return Err(VolumeError::LongRole { role });

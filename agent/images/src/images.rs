@@ -90,16 +90,17 @@ impl Images {
         self.store()?.hold(holder, images)
     }
 
-    /// Ends the persistent lease of `holder`, if any. If the change cannot be written to disk, the next
-    /// [`Images::recover`] ends the lease.
+    /// Removes the protection from garbage collection that [`Images::hold`] gave to the images of `holder`, if any. If
+    /// the change cannot be written to disk, the next [`Images::recover`] removes the protection.
     pub fn release(&self, holder: &str) {
         if let Ok(Some(store)) = self.existing_store() {
             store.release(holder);
         }
     }
 
-    /// Ends the persistent leases of all holders that are not `live`. Returns the images of the remaining holders, in
-    /// the order given to [`Images::hold`]. Does not create a store.
+    /// Removes the protection from garbage collection that [`Images::hold`] gave to holders that are not in `live`.
+    /// Returns the images of each remaining holder, in the order given to [`Images::hold`]. Does not create the image
+    /// store if it is missing.
     ///
     /// # Errors
     /// Fails if an existing store cannot be opened.

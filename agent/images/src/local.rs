@@ -66,7 +66,8 @@ impl LocalImage {
         }
     }
 
-    /// Opens an image in a default registry that is a directory of archives.
+    /// Opens an image from a saved archive, `NAME:TAG.tar` or `NAME.tar`. Used if [`ImagesConfig::default_registry`] is
+    /// a directory instead of a registry host.
     pub(crate) fn open_saved(
         config: &ImagesConfig,
         repository: &str,

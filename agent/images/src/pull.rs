@@ -91,7 +91,8 @@ impl Pull {
             return self.disk_full(plan);
         }
         let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
-        // These leases keep garbage collection from removing the layers that this pull needs.
+        // Hold references to the stored layers that this pull needs, so that garbage collection cannot remove those
+        // layers meanwhile.
         let mut leases = Vec::from_iter(stored_layers());
         let result = self.attempt(key, plan, reporter).await;
         if !result.as_ref().is_err_and(PullError::is_disk_full) {

@@ -49,7 +49,7 @@ pub(crate) fn blocking<T: Send + 'static>(
     }
 }
 
-/// A map whose values exist only while they are in use.
+/// A map of weak references: a value is dropped when the last caller drops its `Arc`.
 pub(crate) struct WeakMap<K, V>(Mutex<HashMap<K, Weak<V>>>);
 
 impl<K, V> Default for WeakMap<K, V> {

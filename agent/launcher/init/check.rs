@@ -13,7 +13,8 @@ use crate::syscall;
 
 const SIGKILL: i32 = 9;
 
-/// Buffer size for the list of children. Pids that do not fit are killed in the next round.
+/// Size of the buffer for the list of this process's children. Children whose pids do not fit are killed after the list
+/// has been read again.
 const LIST_SIZE: usize = 1024;
 
 /// Supervises the command, and exits when it and all its descendants are gone.
@@ -47,7 +48,8 @@ fn end(command: i32) -> ! {
             syscall::exit(0);
         };
         let mut found = false;
-        // Skip a truncated last pid; the next round reads it again.
+        // Ignore the text after the last space: a full buffer may have cut off the last pid. The next iteration of the
+        // loop reads the list again.
         let complete = list.rsplitn(2, |&byte| byte == b' ').nth(1).unwrap_or_default();
         for text in complete.split(|&byte| byte == b' ') {
             if let Some(pid) = number(text) {

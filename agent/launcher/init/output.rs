@@ -7,7 +7,8 @@ use crate::syscall::{self, PollFd};
 
 /// Size of the copy buffer. Untouched pages use no memory.
 const BUFFER_SIZE: usize = 16 * 1024;
-/// Maximum number of buffers copied after the exit, as other processes may keep writing. A pipe holds at most 1 MiB.
+/// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
+/// processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum size, 1 MiB.
 const ROUNDS_AFTER_END: usize = 64;
 
 static mut BUFFER: [u8; BUFFER_SIZE] = [0; BUFFER_SIZE];

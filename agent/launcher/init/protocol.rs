@@ -11,7 +11,7 @@
 //! mean that no status was recorded. `mezzo-init` maps these bytes and closes the descriptor, so that a compromised
 //! init cannot grow the file.
 
-/// First argument, and name in process lists.
+/// The `argv[0]` of a container's init, and its name in process lists.
 pub const INIT_NAME: &core::ffi::CStr = c"mezzo-init";
 
 /// First argument of an init that gives its command a pseudo-terminal. Its process name is still `INIT_NAME`.

@@ -56,8 +56,8 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
     flags
 }
 
-/// Runs in the forked child, which has the namespaces of [`clone_flags`]. Returns only after a failure, which it writes to
-/// `status`.
+/// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in the new namespaces
+/// that [`clone_flags`] selects. Returns only after a failure, which it writes to the pipe `status`.
 pub(crate) fn run(plan: &Plan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
     if let Err(failure) = prepare(plan, child_context) {
         report(status, failure);
@@ -85,10 +85,12 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
     let _ = write(status, &failure_record(&failure));
 }
 
-/// All signals are blocked here, and stay so until `mezzo-init` can queue them; their dispositions are the launcher's.
+/// Sets up the container's first process before it executes `mezzo-init`. All signals stay blocked meanwhile, so that
+/// `mezzo-init` receives them later. The signal dispositions are still those of the launcher.
 ///
-/// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The user and
-/// group ids change last, because that gives up the privileges that the earlier steps need.
+/// The order of the steps matters. The process joins its cgroups first, so that the container's limits apply to all
+/// later work. Mounts need root. The user and group ids change last, because that gives up the privileges that the
+/// earlier steps need.
 fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
     let Plan { spec, files, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
@@ -180,7 +182,9 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
     error.raw_os_error().map_or(Errno::UnknownErrno, Errno::from_raw)
 }
 
-/// Runs in a forked child: forks again inside the target's namespaces, then exits. Failures go to the report socket.
+/// Starts a command, such as a health check, in a running container. Runs in a temporary child of the launcher, which
+/// joins the container's cgroups and namespaces and forks the command's process there. Returns the exit code of the
+/// temporary child. Failures are written to the request's report socket.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let entered =
         join(&plan.cgroup_procs).and_then(|()| set_oom_score(child_context, 0)).and_then(|()| {
@@ -220,7 +224,7 @@ fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         report(plan.report.as_fd(), failure);
         return 255;
     }
-    // Open the file as the user, because the task controls this path.
+    // Open the output file only now, with the permissions of the task's user, because the task can replace that file.
     let opened = appended(&plan.output);
     if !plan.working_directory.is_empty() {
         // The task may have removed the directory. Then the command runs in the sandbox.

@@ -216,7 +216,8 @@ impl LauncherClient {
                 calls.insert(sequence, waiting);
             }
             None => {
-                // `waiting` was never registered, so the reader cannot fail it a second time.
+                // The connection is closed, so fail the call here. The call was never added to `calls`, so the reader
+                // thread cannot fail it a second time.
                 return waiting.fail(ClientError::Disconnected);
             }
         }
@@ -226,7 +227,8 @@ impl LauncherClient {
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {
-            // The reader thread may have removed and failed this call meanwhile.
+            // If the connection was lost meanwhile, the reader thread may already have removed this call and reported
+            // the error. Report the error only if the call is still registered.
             let waiting = lock(&self.calls).as_mut().and_then(|calls| calls.remove(&sequence));
             if let Some(waiting) = waiting {
                 waiting.fail(match error.kind() {

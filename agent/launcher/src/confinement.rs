@@ -151,7 +151,7 @@ fn path_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(top).filter(|way| way.is_empty() || way.starts_with(b"/"))
 }
 
-/// Creates all directories of the path `way` below the existing directory `top`.
+/// Creates the directory whose path is `top` followed by `way`, and its missing parents. `top` must exist.
 fn create_dirs(top: &[u8], way: &[u8]) -> io::Result<()> {
     let path = [top, way].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');

@@ -73,7 +73,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends queued packets until the socket is full.
+    /// Sends queued packets until the queue is empty or the socket's send buffer is full.
     pub fn flush(&mut self) -> Result<(), Lost> {
         while let Some(packet) = self.waiting.front() {
             match send_packet(self.socket.as_fd(), packet, &[], false) {

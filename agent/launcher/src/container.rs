@@ -15,6 +15,8 @@ pub struct Container {
     pub state: ContainerState,
 }
 
+/// The state of a container, as the launcher sees it.
+///
 /// ```text
 /// Launching ──▶ Running ──▶ Exited ──▶ (forgotten)
 ///     └───────▶ Failed ───────┘

@@ -20,7 +20,7 @@ pub struct CommandContext {
     pub gid: u32,
     #[prost(uint32, repeated, tag = "3")]
     pub groups: Vec<u32>,
-    /// The bounding set: bit N for capability N.
+    /// Capability bounding set: bit N for capability N.
     #[prost(uint64, tag = "4")]
     pub capabilities: u64,
     /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
@@ -69,7 +69,8 @@ impl CommandContext {
             + self.working_directory.len()
     }
 
-    /// Applies this context to a request. The request's own variables take precedence.
+    /// Copies the container's user, restrictions and environment into a request to run a command in that container. The
+    /// request's own environment variables take precedence.
     pub fn apply(&self, call: &mut EnterCall) {
         call.uid = self.uid;
         call.gid = self.gid;

@@ -26,7 +26,7 @@ pub(crate) struct Credentials<'a> {
     /// A user namespace, or the pidfd of a process in that namespace.
     pub user_namespace: Option<BorrowedFd<'a>>,
     pub rlimits: &'a [ResourceLimit],
-    /// The bounding set.
+    /// Capability bounding set: bit N for capability N.
     pub capabilities: u64,
     pub ambient_capabilities: u64,
     pub system_calls: &'a [u8],
@@ -40,7 +40,8 @@ impl Credentials<'_> {
         let at = |step| move |errno| Failure::new(step, errno);
         let at_io = |step| move |error| Failure::new(step, errno_of(&error));
         if self.user_namespace.is_some() || !self.rlimits.is_empty() {
-            // This process has a copy of the launcher's memory, which must be neither traced nor dumped.
+            // Make this process non-dumpable. It has a copy of the launcher's memory, with the environments of all
+            // containers, which the task must not read through ptrace or a core dump.
             set_dumpable(false).map_err(at(Step::Limits))?;
         }
         for ResourceLimit { resource, soft, hard } in self.rlimits {

@@ -28,7 +28,7 @@ const LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
 ];
 
-/// Keeps an unused `/dev` for the next container, which then starts 0.2 ms sooner.
+/// Holds a `/dev` mount that was created in advance for the next container, which then starts 0.2 ms sooner.
 #[derive(Debug, Default)]
 pub(crate) struct Devices {
     spare: Option<OwnedFd>,
@@ -49,7 +49,8 @@ impl Devices {
         needs_devices(spec).then(mount).transpose()
     }
 
-    /// Creates the spare mount. After a failure, [`take`](Self::take) tries again and reports the error.
+    /// Creates the `/dev` mount for the next container in advance. Ignores a failure, because [`take`](Self::take) then
+    /// tries again and reports the error.
     pub fn refill(&mut self) {
         self.spare = create(HOST_ID_OF_ROOT).ok();
     }

@@ -37,7 +37,7 @@ pub struct Enter<'a> {
     pub pidfd: BorrowedFd<'a>,
     /// The command's standard input, open for reading and writing.
     pub stdin: BorrowedFd<'a>,
-    /// The command's end of [`check_socket`].
+    /// The socket on which the command's start and exit are reported: the second socket that [`check_socket`] returns.
     pub report: BorrowedFd<'a>,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<BorrowedFd<'a>>,
@@ -50,13 +50,13 @@ pub enum RunAs {
     /// The variables in [`Enter`] take precedence. The request is refused with `Unknown` if the launcher has not stored
     /// those settings, for example because an earlier launcher started the container.
     Container(String),
-    /// Uses these user and group ids of the host. If they are mapped into a user namespace, the command enters the
-    /// container's user namespace.
+    /// Runs the command with these user and group ids, as the host sees them. If `uid` lies in the range of host ids
+    /// that is reserved for containers with a user namespace, the command also enters the container's user namespace.
     User {
         uid: u32,
         gid: u32,
         groups: Vec<u32>,
-        /// The bounding set: bit N for capability N.
+        /// Capability bounding set: bit N for capability N.
         capabilities: u64,
         /// See the same field of [`Confinement`](mezzo_agent_container::Confinement).
         no_new_privileges: bool,

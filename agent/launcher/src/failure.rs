@@ -23,7 +23,7 @@ pub enum Step {
     /// Mounting the namespace's own `/proc`.
     Proc = 5,
     Hostname = 6,
-    /// Entering the sandbox.
+    /// Changing the working directory to the sandbox.
     Directory = 7,
     /// Setting resource limits.
     Limits = 8,

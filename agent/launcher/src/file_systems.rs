@@ -87,7 +87,8 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     }
 }
 
-/// Names the volume on the command's stderr, because a [`Failure`] has no room for a path.
+/// Returns the [`Failure`] for a volume that could not be mounted. Also writes the volume's path and the error to the
+/// command's stderr, because a [`Failure`] cannot hold a path.
 fn volume_failure(plan: &Plan, target: &Path, error: &io::Error) -> Failure {
     print_error(plan, format_args!("cannot mount the volume at {target:?}: {error}"));
     Failure::new(Step::Volume, errno_of(error))

@@ -22,8 +22,8 @@ const PIPE_BYTES_MAX: u64 = 1 << 20;
 pub struct LastOutput(Vec<(File, File)>);
 
 impl LastOutput {
-    /// Opens the pipes and log files of the `mezzo-init` process `pid`. The result is empty if the process has ended or
-    /// was started by an earlier release.
+    /// Opens the output pipes and log files of the `mezzo-init` process `pid`. The result is empty if the process has
+    /// ended, or if it is from an earlier Mezzo release whose init has no such pipes.
     pub fn of(pid: i32) -> LastOutput {
         let open = |fd: i32, options: &mut OpenOptions| {
             let flags = OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
@@ -38,10 +38,11 @@ impl LastOutput {
         LastOutput(DESCRIPTORS.into_iter().filter_map(pair).collect())
     }
 
-    /// Appends what is left in the pipes to the log files. To be called when no process of the container is left.
+    /// Appends the output that is left in the pipes to the log files. Call it after all processes of the container have
+    /// exited.
     ///
     /// # Errors
-    /// A log file cannot be written.
+    /// Fails if a pipe cannot be read or a log file cannot be written.
     pub fn flush_to_logs(self) -> std::io::Result<()> {
         for (pipe, mut log) in self.0 {
             let mut rest = Vec::new();

@@ -6,7 +6,8 @@ use mezzo_agent_container::ProcessSpec;
 
 use crate::wire::MAX_CGROUPS;
 
-/// Number of descriptors that every launch has.
+/// Number of descriptors that every launch request carries: the working directory, the three standard streams and the
+/// exit file.
 const REQUIRED: usize = 5;
 
 /// Open files of a launch, in the order in which they are sent. The agent lends them (`F` is `BorrowedFd`), and the launcher

@@ -61,7 +61,8 @@ pub(crate) struct OpenMount<'a> {
 }
 
 impl<'a> OpenMount<'a> {
-    /// Opens the source. The working directory must be the sandbox.
+    /// Opens the source of a volume, so that it can be mounted in the container later. This process's working directory
+    /// must be the sandbox, because a relative source path is resolved there.
     pub fn new(
         mount: &'a Mount,
         overlays: &mut Overlays<'_>,
@@ -107,7 +108,8 @@ impl<'a> OpenMount<'a> {
         path(&self.mount.target)
     }
 
-    /// Attaches the mount. The working directory must be the sandbox as the container sees it.
+    /// Mounts the volume at its target path. This process's working directory must be the sandbox as the container sees
+    /// it, because a relative target is resolved there.
     pub fn attach(&self, owners: Owners) -> io::Result<()> {
         if let Some(source) = &self.source {
             let is_directory = kind(source)? == SFlag::S_IFDIR;

@@ -19,7 +19,8 @@ use crate::mounts::{descriptor_path, path};
 /// Maximum length of the options of mount(2). The kernel silently cuts longer options to one page.
 const OPTIONS_BYTES_MAX: usize = 4095;
 
-/// Mounts the overlays of one container. They must all have the same store.
+/// Mounts the overlay file systems of one container. Their layers must all be in the same directory
+/// ([`Overlay::store`]).
 pub(crate) struct Overlays<'a> {
     user_namespace: Option<BorrowedFd<'a>>,
     /// The directory of the image store, once it has been opened.
@@ -33,7 +34,8 @@ impl<'a> Overlays<'a> {
         Overlays { user_namespace, store: None }
     }
 
-    /// Mounts `overlay` over its own work directory, and returns its root. The host's `/proc` must be visible.
+    /// Mounts `overlay` and returns its root directory. The overlay's own `work` directory serves as the mount point.
+    /// The host's `/proc` must be visible, because the mount options use a path in `/proc/self/fd`.
     pub fn mount(&mut self, overlay: &Overlay) -> io::Result<OwnedFd> {
         let directory = open_directory(path(&overlay.directory))?;
         let options = options(&overlay.layers, &descriptor_path(&directory))?;

@@ -24,7 +24,8 @@ const TTY_GROUP: u32 = 5;
 const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const NONE: Option<&str> = None;
 
-/// The mounted image, and detached copies of the host's mounts that the container keeps.
+/// The future root file system of a container. Holds the mounted image, and detached copies of the host's mounts that
+/// will be attached inside the image, such as the sandbox.
 pub(crate) struct NewRoot<'a> {
     spec: &'a Rootfs,
     root: OwnedFd,
@@ -36,7 +37,8 @@ pub(crate) struct NewRoot<'a> {
 }
 
 impl<'a> NewRoot<'a> {
-    /// Mounts the image. The working directory must be the sandbox.
+    /// Mounts the image, and copies the host's mounts that the container needs. This process's working directory must
+    /// be the sandbox, because the sandbox is opened as `.`.
     pub fn open(
         spec: &'a Rootfs,
         overlays: &mut Overlays<'_>,
@@ -59,8 +61,11 @@ impl<'a> NewRoot<'a> {
         Ok(new)
     }
 
-    /// Replaces the host's root with the image, and mounts `/dev`, `/sys` and the sandbox, which becomes the working
-    /// directory. `/proc` is left for last, so that links in the image cannot lead to this process' open files.
+    /// Replaces the host's root with the image, and mounts `/dev`, `/sys` and the sandbox. The sandbox becomes the
+    /// working directory.
+    ///
+    /// Does not mount `/proc`. The caller mounts it last, so that until then a symbolic link in the image cannot reach
+    /// this process's open files through `/proc/self/fd`.
     pub fn enter(&self, devices: Option<&OwnedFd>, owners: Owners) -> io::Result<()> {
         replace_root(&self.root)?;
         if let Some(devices) = self.host_devices.as_ref().or(devices) {

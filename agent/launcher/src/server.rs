@@ -235,7 +235,7 @@ impl Server {
     /// Reaps all exited children.
     fn reap(&mut self) -> io::Result<()> {
         while let Some((pid, status)) = reap()? {
-            // The pipe may still hold the process' report.
+            // If the container's status pipe is still open, read it first: it may hold the outcome of the launch.
             if let Some(token) = self.table.id_of(pid).and_then(|id| self.launching.remove(&id)) {
                 self.read_status(token);
                 self.close(token);
@@ -452,7 +452,8 @@ impl Server {
             }
         };
         mezzo_fault_points::hit!("launcher.launch.forked");
-        // The child's /proc entry exists until it is reaped.
+        // The start time can be read even if the child has already exited, because its `/proc` entry exists until the
+        // launcher reaps it.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
             log_line(format_args!("cannot read the start time of process {pid}: {error}"));
             0
@@ -600,7 +601,8 @@ impl Server {
     }
 }
 
-/// Truncates a refusal, which may quote a request that is larger than a packet.
+/// Truncates the error message for a refused request. The message may quote the request, and could then be too large
+/// for a packet.
 fn shortened(mut message: String) -> String {
     if message.len() > MAX_REFUSAL {
         message.truncate(message.floor_char_boundary(MAX_REFUSAL));

@@ -64,7 +64,8 @@ pub(crate) struct LiveEntry<'a> {
 }
 
 impl Table {
-    /// Checks that the id is unused and the table is not full.
+    /// Checks that a new container with this id can be added: the id is unused, and the limit on running containers is
+    /// not reached.
     pub fn check_new(&self, id: &str) -> Result<(), (RefusalCode, String)> {
         if let Some(entry) = self.entries.get(id) {
             let state =
@@ -108,7 +109,7 @@ impl Table {
         Some(context)
     }
 
-    /// The context of a live container's command.
+    /// Returns the user, restrictions and environment that a live container's command was launched with.
     pub fn context(&self, id: &str) -> Result<&CommandContext, (RefusalCode, String)> {
         self.live_pid(id)?;
         let live = self.entries.get(id).and_then(|entry| entry.live.as_ref());
@@ -160,7 +161,7 @@ impl Table {
                 errno: 0,
                 status: Some(status),
             }),
-            // Treat an unreadable record as missing; the agent reads the file too.
+            // If the exit file is unreadable, report the status of `mezzo-init` instead, as if the file held no status.
             _ => match read_exit_file(&live.exit_file) {
                 Ok(Some(status)) => ContainerState::Exited { status, recorded: true },
                 Ok(None) | Err(_) => ContainerState::Exited { status, recorded: false },

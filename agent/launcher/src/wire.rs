@@ -25,7 +25,8 @@ pub struct Request {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Call {
-    /// A launch request from an agent that predates [`Features`], like the other `Old` requests; see [`Call::current`].
+    /// A launch request from an older agent that does not send [`Features`]. The other `Old…` variants come from such
+    /// agents too. [`Call::current`] translates them to the current variants.
     #[prost(message, tag = "2")]
     OldLaunch(ProcessSpec),
     #[prost(message, tag = "3")]

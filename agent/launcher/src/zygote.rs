@@ -40,7 +40,8 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Returns `None` if the container cannot use a zygote.
+    /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
+    /// if the container cannot be forked from a zygote.
     pub fn of(call: &ProcessSpec) -> Option<Bounds> {
         let is_usual = call.use_zygote && call.namespaces() == Namespaces::ALL;
         (is_usual && !call.system_calls.is_empty()).then(|| Bounds {
@@ -99,8 +100,8 @@ impl Zygote {
         self.bounds == *bounds
     }
 
-    /// Has the zygote create the first process of a container, as a child of the launcher. `request` and `descriptors` are
-    /// the raw launch request and the files that came with it.
+    /// Asks the zygote to fork the first process of a container, and returns the pid. The process becomes a child of
+    /// the launcher. `request` and `descriptors` are the raw launch request and the files that came with it.
     pub fn launch<'a>(
         &self,
         request: &[u8],

@@ -47,7 +47,7 @@ pub fn execute(
     unsafe { libc::_exit(255) }
 }
 
-/// A close-on-exec copy numbered `lowest` or higher.
+/// Duplicates `descriptor` to the first free number that is at least `lowest`. The copy is close-on-exec.
 fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     let number = fcntl(descriptor, FcntlArg::F_DUPFD_CLOEXEC(lowest))?;
     // SAFETY: fcntl has just created this descriptor, so it has no other owner.
@@ -64,7 +64,8 @@ fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
     }
 }
 
-/// Sets close-on-exec on all descriptors from `first` on. Closing them now would invalidate their owners.
+/// Sets close-on-exec on all descriptors numbered `first` or higher. They cannot be closed now, because Rust values
+/// such as `OwnedFd` still own them.
 fn close_on_exec_from(first: RawFd) -> io::Result<()> {
     // SAFETY: takes no pointers, and changes flags only.
     let result = unsafe {

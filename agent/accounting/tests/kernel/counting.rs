@@ -210,7 +210,7 @@ fn removal_deletes_port_and_device_grants() {
     assert!(accounting.snapshot().expect("reads").is_empty());
     assert!(accounting.delays().expect("reads").is_empty());
 
-    // The next agent finds no leftovers either.
+    // Simulate a restart of the agent. The reopened maps must not list any of the removed tasks either.
     drop(accounting);
     let accounting = rig.open();
     assert_eq!(accounting.tasks().expect("reads"), []);

@@ -185,7 +185,8 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     });
     let EventKind::PortDenied { how, port, .. } = event.what else { panic!("{event:?}") };
     assert_eq!((event.task, how, port), (strict.id, Denial::Listen, 0));
-    // IP_BIND_ADDRESS_NO_PORT does not bypass the check either.
+    // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`. That port must be
+    // counted as denied too.
     let late = "import socket\ns = socket.socket()\n\
         s.setsockopt(socket.IPPROTO_IP, 24, 1); s.bind(('127.0.0.1', 0)); s.listen(); print('listens')\n";
     assert_eq!(strict.python(late), "listens");

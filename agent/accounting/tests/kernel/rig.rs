@@ -33,7 +33,7 @@ fn patience() -> Duration {
 }
 
 pub struct Rig {
-    /// The agent's cgroup.
+    /// The cgroup that plays the agent's root cgroup in this test. The cgroups of the test's tasks are its children.
     pub root: PathBuf,
     pub directory: tempfile::TempDir,
 }

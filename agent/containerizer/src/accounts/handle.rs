@@ -296,7 +296,8 @@ impl Accounts {
         self.features().get(&Feature::Devices) == Some(&Status::On)
     }
 
-    /// Returns the usage per container and the totals, from a single read of the maps.
+    /// Returns the resource usage of each container and the total of all containers. Both come from a single read of
+    /// the eBPF maps.
     pub fn survey(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
         // Read the totals of removed containers before the maps. A container that is removed in between is then missed
         // once, but never counted twice.

@@ -14,7 +14,7 @@ use super::handle::{Running, Shared};
 use super::options::ensure_bpffs;
 use super::table::{Holder, NotableEvent};
 
-/// The thread's stop signal and event stream.
+/// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
 #[derive(Debug, Default)]
 pub(super) struct End {
     wake: OnceLock<EventFd>,
@@ -90,7 +90,8 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
         return Err("this machine has no cgroup v2 hierarchy".to_owned());
     };
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
-        // `Accounting::open` reports what is missing and how to fix it.
+        // Log the failure only at debug level. `Accounting::open` below then fails too, with an error that explains the
+        // cause and the fix.
         tracing::debug!(%error, "could not mount the BPF file system (bpffs)");
     }
     let describe = |error: OpenError| chain(&error).to_string();

@@ -17,7 +17,8 @@ pub struct AccountsOptions {
     pub bpffs: PathBuf,
     /// Also record histograms of run-queue delays (the time that a runnable process waits for a CPU).
     pub delays: bool,
-    /// Maximum number of containers. Maps adopted from a previous run of the agent keep their capacity.
+    /// Maximum number of containers that the eBPF maps can hold. Maps that a previous run of the agent created keep
+    /// their old capacity.
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,
@@ -50,7 +51,8 @@ impl AccountsOptions {
     }
 }
 
-/// Maximum wait for another agent that is mounting a bpffs. The wait is bounded because any user can hold the lock.
+/// Maximum time to wait for the lock on the bpffs mount point, which an agent holds while it mounts the bpffs. The wait
+/// is limited because any local user can take that lock and keep it.
 const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two agents that mount

@@ -12,7 +12,7 @@ use super::Refusal;
 const REFUSALS_MAX: usize = 16;
 const MINUTE_NS: u64 = 60_000_000_000;
 
-/// A container and its owner.
+/// A container, with the framework and the task or executor that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     pub framework: FrameworkId,
@@ -34,7 +34,7 @@ struct Entry {
     ended: Option<i32>,
 }
 
-/// An event that deserves a line in the log.
+/// A kernel event about a container that the agent writes to its log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotableEvent {
     /// The kernel denied the container access to a port or device. Repeats of a recent denial are not reported.

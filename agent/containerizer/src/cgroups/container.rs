@@ -162,7 +162,8 @@ impl ContainerCgroup {
             .collect()
     }
 
-    /// Opens the cgroup's directory on v2-only machines, where a process can be cloned directly into it.
+    /// Opens the cgroup's directory if the machine uses only cgroup v2. Returns `None` on other machines. With
+    /// `CLONE_INTO_CGROUP`, such a descriptor lets a new process start directly in the cgroup.
     pub fn unified_directory(&self) -> Result<Option<OwnedFd>, CgroupError> {
         match &*self.cgroup_dirs {
             [cgroup_dir] if cgroup_dir.version == Version::V2 => File::open(&cgroup_dir.dir)
@@ -255,8 +256,8 @@ impl ContainerCgroup {
         Ok(pids)
     }
 
-    /// Sends SIGKILL to every process: atomically if `cgroup.kill` exists (Linux 5.14), otherwise one by one. The
-    /// cgroup must not be reused.
+    /// Sends SIGKILL to every process in the cgroup: atomically if `cgroup.kill` exists (Linux 5.14), otherwise one by
+    /// one. Do not start new processes in this cgroup afterwards.
     pub fn kill(&self) -> Result<(), CgroupError> {
         if let Some(cgroup_dir) = self.unified_dir() {
             let path = cgroup_dir.dir.join("cgroup.kill");
@@ -397,7 +398,8 @@ impl ContainerCgroup {
         self.remove().await
     }
 
-    /// Does the same as [`destroy`](Self::destroy), but leaves the empty cgroup.
+    /// Kills all processes and waits until the cgroup is empty. Unlike [`destroy`](Self::destroy), does not remove the
+    /// cgroup.
     pub async fn kill_and_wait(&self) -> Result<(), CgroupError> {
         let begun = Instant::now();
         for _ in 0..KILL_ROUNDS {

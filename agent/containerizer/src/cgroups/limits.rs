@@ -172,7 +172,8 @@ pub(super) fn set_memory(
         }
         Version::V2 => {
             set_hard()?;
-            // v2 limits swap separately. Disabling swap keeps memory plus swap within the limit.
+            // Cgroup v2 has no combined limit for memory plus swap. Disable swap, so that the container cannot exceed
+            // its memory limit by swapping.
             let swap = dir.join("memory.swap.max");
             if limits.hard_bytes.is_some() && swap.exists() {
                 files::write(&swap, "0")?;
@@ -182,7 +183,8 @@ pub(super) fn set_memory(
     }
     let soft_path = dir.join(soft_file);
     memory.set_soft_limit(soft).map_err(|e| refused(&soft_path, soft, e))?;
-    // Newer kernels accept but ignore the v1 soft limit (seen on Linux 7.3).
+    // Newer kernels accept the v1 soft limit but ignore it, and still report "unlimited" (seen on Linux 7.3). Skip the
+    // verification then.
     if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_FROM {
         return Ok(());
     }

@@ -289,7 +289,7 @@ async fn enforces_pids_limit() {
         &group,
         "n=0; while [ $n -lt 50 ]; do sleep 1000 & n=$((n+1)); done 2>/dev/null; echo not reached",
     );
-    // The shell ends when a fork is refused; its children stay.
+    // The shell exits when the process limit makes a fork fail. The `sleep` processes that it has started keep running.
     child.wait().expect("reap");
     let usage = group.usage().expect("usage");
     assert!(usage.pids.is_some_and(|pids| (1..=5).contains(&pids)), "{usage:?}");

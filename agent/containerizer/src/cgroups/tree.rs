@@ -35,7 +35,8 @@ struct Inner {
     /// Path of the agent's root cgroup below each mount point: components joined by '/', without a leading '/'.
     root: String,
     cgroup_dirs: Vec<CgroupDir>,
-    /// The v1 devices hierarchy, unless `cgroup_dirs` already covers it.
+    /// The cgroup v1 hierarchy with the devices controller. `None` if the machine has no such hierarchy, or if
+    /// `cgroup_dirs` already has a directory in that hierarchy.
     devices: Option<Hierarchy>,
     /// The agent's root cgroup in the v1 devices hierarchy, set on first use.
     devices_dir: OnceLock<CgroupDir>,
@@ -313,7 +314,7 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
 /// Maximum wait for the lock of an agent that has exited. A child that it had just forked holds the lock until `exec`.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Locks a directory for this agent.
+/// Takes an exclusive lock on the agent's root cgroup directory `dir`, so that no other agent uses that cgroup.
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     let failed = |source| CgroupError::Read { path: dir.to_owned(), source };
     // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711

@@ -45,7 +45,8 @@ use crate::isolators::Isolators;
 const COMMANDS_AT_ONCE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
-/// Maximum number of concurrent check connections per framework. Each takes one descriptor.
+/// Maximum number of TCP and HTTP checks that one framework may run at the same time. Each check uses one file
+/// descriptor of the agent.
 const CONNECTIONS_AT_ONCE: usize = 1024;
 
 /// State shared by all checks.

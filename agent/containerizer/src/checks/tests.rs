@@ -80,7 +80,7 @@ async fn look_for(task: &Task, probe: Probe, timeout: Duration) -> CheckOutcome 
     checks.run_probe(task.target(), probe, Some(timeout), || None).await
 }
 
-/// Answers every request by its path; returns the port.
+/// Starts an HTTP server and returns its port. `answer` receives the path of each request and returns the raw response.
 async fn server(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();

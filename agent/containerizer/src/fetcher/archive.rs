@@ -155,7 +155,8 @@ fn unpack_zip(
             };
             return Err(FetchFault::Entry { path: path.display().to_string(), rule });
         }
-        // The size limit applies to all entries together.
+        // Start counting at the bytes that earlier entries have unpacked, because the size limit applies to the whole
+        // archive.
         let mut content = Metered { passed: unpacked, ..Metered::new(entry, context) };
         if is_symlink {
             let mut target = Vec::new();

@@ -22,7 +22,7 @@ use crate::sandbox::Owner;
 /// Mask of the mode bits that are kept: the permissions, without setuid, setgid and sticky.
 const PERMISSIONS: u32 = 0o777;
 
-/// A sandbox to write into.
+/// The sandbox directory in which the fetcher creates files, and the user who will own those files.
 pub(super) struct Tree {
     root: OwnedFd,
     owner: Option<Owner>,
@@ -75,7 +75,8 @@ impl Tree {
     /// that the rest of the archive can be unpacked.
     pub(super) fn make_directory(&self, path: &Path, mode: u32) -> Result<(), FetchFault> {
         if path.as_os_str().is_empty() {
-            // An archive must not change the sandbox directory itself.
+            // An empty path means the sandbox directory itself. Skip it, because an archive must not change that
+            // directory's permissions.
             return Ok(());
         }
         let (parent, name) = self.parent(path)?;

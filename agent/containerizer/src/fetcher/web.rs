@@ -128,7 +128,7 @@ async fn with_stall_timeout<T>(
     loop {
         let left = end.saturating_duration_since(Instant::now());
         tokio::select! {
-            // `work` is pinned outside the loop, so it keeps its progress when the other branch wins.
+            // Cancel-safe: `work` is pinned outside the loop, so it keeps its progress if the `sleep` finishes first.
             result = &mut work => return result,
             () = sleep(left.min(CANCEL_CHECK)) => context.check_cancelled()?,
         }

@@ -17,7 +17,7 @@ pub struct NotEnoughGpus {
     pub all: usize,
 }
 
-/// One GPU.
+/// One GPU, with the container that holds it and the containers that wait for it.
 #[derive(Debug)]
 struct Slot {
     id: String,
@@ -84,7 +84,8 @@ impl Assignments {
             }
             return Ok(self.of(container));
         }
-        // Use only unassigned GPUs, because a running container cannot wait.
+        // Add only GPUs that no other container holds or waits for. Unlike a launch, a running container cannot wait
+        // for a GPU to be released.
         let missing = wanted - held.len();
         let all = self.slots.iter().filter(|slot| slot.assignable).count();
         let empty = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
@@ -98,8 +99,8 @@ impl Assignments {
         Ok(self.of(container))
     }
 
-    /// Restores an assignment from a record. A `started` container may have processes, so it goes ahead of waiting
-    /// containers.
+    /// Assigns the GPUs `ids` to a container again after a restart of the agent. If `started` is true, the container
+    /// may already be using those GPUs, so it is queued before all other containers that claim them.
     pub(super) fn recover(&mut self, container: &ContainerId, ids: &[String], started: bool) {
         for id in ids {
             let known = self.slots.iter().position(|slot| slot.id == *id);

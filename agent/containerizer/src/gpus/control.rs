@@ -6,7 +6,8 @@ use mezzo_agent_accounting::{Access, Device};
 
 use crate::host::device_node::device_at;
 
-/// Nodes that every user of an NVIDIA GPU also opens (NVIDIA's driver documentation, "Device files").
+/// Device nodes that a program needs in order to use any NVIDIA GPU, in addition to the node of the GPU itself
+/// (NVIDIA's driver documentation, "Device files").
 const CONTROL_NODES: [&str; 4] =
     ["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", "/dev/nvidia-modeset"];
 

@@ -23,7 +23,8 @@ struct Inner {
 }
 
 impl Gpus {
-    /// Offers the first `offered` GPUs of the inventory to containers, which get them in that order.
+    /// Makes the first `offered` GPUs of the inventory available to containers. GPUs are assigned in the order of the
+    /// inventory.
     pub fn new(inventory: Inventory, offered: usize) -> Self {
         let ids = inventory.gpus().iter().take(offered).map(|gpu| gpu.id.clone());
         let assignments = Mutex::new(Assignments::new(ids));
@@ -64,7 +65,8 @@ impl Gpus {
         Ok(gpus)
     }
 
-    /// Restores an assignment from a container's record. `started` means that the container may have processes.
+    /// Assigns the GPUs `ids` to a container again after a restart of the agent. `started` means that the container may
+    /// have processes.
     pub(crate) fn recover(&self, container: &ContainerId, ids: &[String], started: bool) {
         let mut gpus = Vec::new();
         for id in ids {
@@ -91,7 +93,8 @@ impl Gpus {
         self.inner.inventory.find(id)
     }
 
-    /// Waits until earlier containers have released this container's GPUs. Cancel-safe.
+    /// Waits until the container can use all GPUs that were assigned to it. A container that is being destroyed may
+    /// still hold some of those GPUs. Cancel-safe.
     pub(crate) async fn turn(&self, container: &ContainerId) {
         loop {
             let mut changed = std::pin::pin!(self.inner.changed.notified());

@@ -95,7 +95,8 @@ fn builds_inventory_from_gpu_devices_flag() {
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
     assert_eq!(found.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
 
-    // Another path to the same device finds the same GPU, so old records stay valid.
+    // A symbolic link to the device finds the same GPU. So a GPU id that the agent has stored stays valid if the
+    // operator later configures another path to that device.
     let link = directory.path().join("link");
     std::os::unix::fs::symlink(&paths[1], &link).expect("links");
     assert_eq!(found.find(link.to_str().unwrap()), Some(&found.gpus()[1]));

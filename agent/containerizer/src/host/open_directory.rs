@@ -1,4 +1,4 @@
-//! Directories that tasks of all users can pass through.
+//! Creates and checks directories that every user may traverse, so that tasks can reach their files below them.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;

@@ -23,7 +23,8 @@ impl Isolator for GpusIsolator {
     }
 
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
-        // Skip recorded GPUs that no longer exist; recovery has logged them.
+        // A container that was recovered after a restart may list GPUs that the machine no longer has. Skip those GPUs;
+        // the agent has logged them during recovery.
         let gpus: Vec<&Gpu> = demand.gpu_ids.iter().filter_map(|id| self.gpus.find(id)).collect();
         if gpus.is_empty() {
             return Ok(());

@@ -30,7 +30,7 @@ pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Se
 /// steps are never cancelled, so they must bound their own waits.
 #[async_trait]
 pub trait Isolator: fmt::Debug + Send + Sync {
-    /// Returns the name in `--isolation`.
+    /// Returns the name that selects this isolator in `--isolation`.
     fn name(&self) -> &'static str;
 
     /// Returns the controllers that the container's cgroup must have.
@@ -38,7 +38,8 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         &[]
     }
 
-    /// Adds to the plan of a launch. Must have no side effects: updates and recovery call it, too.
+    /// Adds this isolator's settings to the [`Plan`] of a container's launch. Must have no side effects, because it is
+    /// also called when a container is updated or recovered.
     fn prepare(&self, _demand: &Demand, _plan: &mut Plan) -> Result<(), BoxError> {
         Ok(())
     }
@@ -63,7 +64,8 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(None)
     }
 
-    /// Returns a breach that has happened already. Called when the command has exited and after a restart. Must not block.
+    /// Returns the limit that the container has already exceeded, if any. Called when the command has exited, and after
+    /// a restart of the agent. Must not block.
     fn breached(&self, _container: &Container) -> Result<Option<Limitation>, BoxError> {
         Ok(None)
     }

@@ -50,7 +50,8 @@ impl<C> LeftoverMemory<C> {
             account.unmarked.remove(id);
             account.bytes = account.bytes.saturating_add(bytes);
         }
-        // Without a container, the principal has no process that could hold the memory.
+        // Forget the principal when its last container is gone, because no process of the principal is left that could
+        // keep the shared memory alive.
         if account.containers.is_empty() {
             self.by_principal.remove(principal);
         }
@@ -67,7 +68,8 @@ impl<C> LeftoverMemory<C> {
         self.by_principal.get(principal).is_some_and(|account| account.bytes > LEFTOVER_BYTES_MAX)
     }
 
-    /// Returns the principal's containers, except those that an earlier call has returned.
+    /// Returns the principal's containers, any of which may be keeping the shared memory of ended containers alive.
+    /// Returns each container only once, so that the caller raises its OOM score only once.
     pub(super) fn take_suspects(&mut self, principal: &str) -> Vec<C> {
         let account = self.by_principal.get_mut(principal);
         account

@@ -94,7 +94,8 @@ impl Isolators {
         })
     }
 
-    /// Returns the first breach that an isolator finds. Failures are logged.
+    /// Asks each isolator whether the container has exceeded a limit, and returns the first such limit. An isolator's
+    /// error is logged and otherwise ignored.
     pub(crate) fn breached(&self, container: &Container) -> Option<Limitation> {
         self.0.iter().find_map(|isolator| {
             let breach = isolator.breached(container).map_err(failed(isolator.name(), "watch"));

@@ -62,8 +62,8 @@ impl Isolator for MemoryIsolator {
         &[Controller::Memory]
     }
 
-    /// Raises the OOM score of a container whose limit exceeds its request, because the memory above the request may be
-    /// allocated to other tasks.
+    /// Raises the OOM score of a container whose memory limit exceeds its requested memory, because the master may
+    /// allocate the difference to other tasks.
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let requested = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > requested) {
@@ -100,9 +100,11 @@ impl Isolator for MemoryIsolator {
         Ok(Some(limitation(&report)))
     }
 
-    /// Moves the hard limit towards the request, but keeps it above the current usage: an executor may not have freed
-    /// its last task's memory yet. While the limit exceeds the request, the container's OOM score is raised, because
-    /// the excess may be allocated to other tasks.
+    /// Applies the container's new memory limits. A lowered hard limit stays above the current usage, because an
+    /// executor may not have freed the memory of its last task yet.
+    ///
+    /// While the hard limit exceeds the requested memory, the container gets a higher OOM score, because the master may
+    /// allocate the difference to other tasks.
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);

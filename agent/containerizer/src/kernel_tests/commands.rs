@@ -156,7 +156,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(f.exited().await, Ending::Status(0));
     assert_eq!(f.output("next", "stdout"), "/dev/full\n");
 
-    // A waiting container is destroyed immediately.
+    // The container "last" waits for the GPU that "next" still holds. Destroying "last" must not wait for that GPU.
     f.containers.destroy(&"next".into());
     let last = with_gpu("last", "true");
     assert_eq!(assign(&f, &last), it);

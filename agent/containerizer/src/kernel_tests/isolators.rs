@@ -1,4 +1,5 @@
-//! The guarantees that the containerizer gives to isolators.
+//! Tests of when the containerizer calls the methods of an isolator, and how it handles an isolator that hangs or
+//! fails.
 
 use std::sync::Mutex;
 

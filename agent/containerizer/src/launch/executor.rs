@@ -50,7 +50,8 @@ impl ExecutorSettings {
         let own = executor.shutdown_grace_period.as_ref();
         let own = own.map(|own| Duration::from_nanos(u64::try_from(own.nanoseconds).unwrap_or(0)));
         let mut variables = vec![
-            // Command tasks have no executor.
+            // Always 0: this variable selects Mesos' HTTP command executor, and this agent runs command tasks without
+            // an executor.
             ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
             (
                 "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",

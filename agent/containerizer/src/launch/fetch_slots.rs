@@ -22,7 +22,7 @@ const FRAMEWORK_SLOTS: usize = 64;
 /// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
 const SLOTS: usize = 128;
 
-/// Identifies a running or queued launch. Tickets increase.
+/// Identifies a launch that has or awaits a download slot. A later launch has a higher number.
 type Ticket = u64;
 
 /// The launches of one framework.
@@ -109,7 +109,8 @@ impl Queue {
     }
 }
 
-/// The slots, and the launches that wait for them. Cheap to clone.
+/// Limits how many launches may download files or resolve secrets at the same time. Each such launch takes a slot, or
+/// queues until a slot is free. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FetchSlots(Arc<Mutex<State>>);
 
@@ -138,7 +139,8 @@ pub(super) struct Slot {
 }
 
 impl FetchSlots {
-    /// Waits for a slot. Cancel-safe.
+    /// Waits until a launch of this framework may start a download or call a secret resolver. Dropping the result frees
+    /// the slot for another launch. Cancel-safe.
     pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
         let (start, started) = oneshot::channel();
         let slot = {

@@ -56,8 +56,9 @@ fn provision(
 
 /// Each container has its own user namespace, so that its capabilities give it no power over other containers.
 fn user_namespace() -> Result<OwnedFd, LaunchError> {
-    // Choose the namespace's owner at random, which needs no state across restarts. If two containers get the same
-    // owner, they merely share some per-user limits of the kernel.
+    // Choose the user id that owns the namespace at random, so that the agent need not remember which ids are in use.
+    // If two containers get the same owner, they merely share the kernel's per-user limits, such as the number of
+    // inotify instances.
     let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
     create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,

@@ -17,7 +17,8 @@ pub(super) struct Policy {
     pub(super) is_root: bool,
 }
 
-/// Changes the isolators' plan of a process as `request` asks.
+/// Applies the container settings in `request`, such as namespaces and capabilities, to `process`, which the isolators
+/// have already filled in. Fails if `policy` forbids a setting.
 pub(super) fn apply(
     request: &ContainerRequest,
     policy: Policy,

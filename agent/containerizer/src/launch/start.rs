@@ -20,14 +20,16 @@ use crate::sandbox::Sandbox;
 use crate::shared::Shared;
 use crate::{Container, Process};
 
-/// A container whose cgroup has all its limits.
+/// A container whose cgroup exists and whose isolators have run their `isolate` step. Its process has not been started
+/// yet.
 pub(super) struct Isolated {
     container: Arc<Container>,
     plan: Plan,
     sandbox: Sandbox,
 }
 
-/// Asks the launcher to start the container's command. Blocks for a moment, and waits if an isolator waits.
+/// Asks the launcher to start the container's command. Makes short blocking calls. Also awaits the `attach` step of the
+/// isolators if an isolator has asked for that step.
 pub(super) async fn start(
     shared: &Shared,
     Isolated { container, plan, sandbox }: Isolated,
@@ -132,7 +134,8 @@ fn request(
     Ok(receiver)
 }
 
-/// Lets the isolators act inside the paused container, then lets it continue. Dropping `socket` earlier ends the process.
+/// Runs the isolators' `attach` step while the container's first process is paused, then tells that process through
+/// `socket` to continue. If `socket` is dropped before that, the process exits without running the command.
 async fn attach(
     shared: &Shared,
     container: &Container,

@@ -147,7 +147,8 @@ mod tests {
         assert!(User::of_task("root", Some(0)).is_ok());
     }
 
-    /// Masters do not know the users of a machine: they refuse only the names `root` and `0`.
+    /// The agent must refuse an alias of root, such as `toor`. The master does not know the users of the agent's
+    /// machine, so it can refuse only the names `root` and `0`.
     #[test]
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };

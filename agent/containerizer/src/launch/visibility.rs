@@ -23,10 +23,11 @@ pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
     own.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
 }
 
-/// Creates a directory of sandboxes or volumes. If tasks are confined, only root may enter it.
+/// Creates a top-level directory for sandboxes or volumes. If tasks are confined, only root may enter the directory.
+/// Confined tasks still reach their own files, through bind mounts.
 ///
-/// The mounts that hide such a directory from a task are not enough. When the task ends, Linux 6.1 detaches them, and a descriptor
-/// that the task has passed to another task then leads to the real directory. Confined tasks reach their own files through mounts.
+/// Hiding the directory behind a mount is not enough. When a task ends, Linux 6.1 detaches the task's mounts. A
+/// directory descriptor that the task has passed to another task then leads to the real directory.
 pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, Permissions::from_mode(if is_confined { 0o700 } else { 0o755 }))

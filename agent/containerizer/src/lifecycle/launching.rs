@@ -39,7 +39,8 @@ impl ContainerTask {
         self.supervise().await;
     }
 
-    /// Runs the launch pipeline. Returns the launcher's reports that arrived before the pipeline finished.
+    /// Runs the steps of a launch, up to the request to the launcher. Returns the launcher's events for this container
+    /// that arrived meanwhile, so that the caller can handle them afterwards.
     async fn run_pipeline(
         &mut self,
         spec: ContainerSpec,

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::Update;
 use crate::Process;
 
-/// A request of the agent or a report of the launcher.
+/// A message to the async task that supervises a container: a request from the agent, or an event from the launcher.
 #[derive(Debug)]
 pub(crate) enum Message {
     Signal(i32),
@@ -30,7 +30,8 @@ pub(crate) enum Message {
 /// Capacity of a mailbox. The launcher sends only a few events per container, but a framework can cause any number of
 /// signals.
 const MAILBOX_SIZE: usize = 64;
-/// Capacity that signals and checks may not use, so that essential messages fit.
+/// Number of places in a container's mailbox that signals and checks may not use. They stay free for the messages that
+/// must not be lost: launcher events, resource updates and destroy requests.
 const RESERVED_FOR_EVENTS: usize = 32;
 
 /// The mailboxes of all containers.
@@ -90,7 +91,8 @@ impl Mailboxes {
     fn tell(&self, id: String, message: Message) {
         let mut table = self.lock();
         match table.known.get(id.as_str()) {
-            // A closed mailbox means that the container has ended.
+            // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
+            // events.
             Some(mailbox) => {
                 push(mailbox, message);
             }
@@ -128,7 +130,8 @@ impl Mailboxes {
     }
 }
 
-/// Queues a message. Returns `false` if the mailbox is closed or a check is rejected. Excess signals are dropped.
+/// Queues a message in a container's mailbox. If the mailbox is nearly full, drops a signal and rejects a check.
+/// Returns `false` if the mailbox is closed or a check was rejected.
 fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         tracing::warn!(?message, "dropped a signal: too many are queued for the container");

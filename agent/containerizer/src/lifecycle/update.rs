@@ -32,7 +32,8 @@ impl Update {
         !self.resources.persistent_volumes().is_empty()
     }
 
-    /// Mounts new volumes and sets the new limits. Blocks for a moment, and waits if an isolator waits.
+    /// Mounts new volumes and sets the new limits. Makes short blocking calls, and awaits the `update` step of each
+    /// isolator.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
         let container = shared
             .containers

@@ -74,7 +74,7 @@ struct Shared {
 
 struct Broadcaster {
     notices: Notices,
-    /// One entry per followed file.
+    /// Maps the inotify watch of each followed file to the channel that wakes the file's readers.
     followed: Mutex<BTreeMap<WatchDescriptor, watch::Sender<()>>>,
 }
 

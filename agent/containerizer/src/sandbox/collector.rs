@@ -103,7 +103,8 @@ impl Collector {
         })
     }
 
-    /// Protects the sandbox of a container that is about to run or was found running.
+    /// Protects a sandbox from garbage collection. Called for a container that is about to run, or that was still
+    /// running when the agent restarted.
     pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
         self.state().living.insert(container.clone(), sandbox);
     }

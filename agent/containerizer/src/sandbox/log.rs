@@ -260,7 +260,8 @@ impl Log {
 
     /// Returns whether the file exceeds its size limit. Errors are left for the rotation to report.
     pub fn is_over(&self, limits: LogLimits) -> bool {
-        // Check the length first: it is cheap, and an upper bound of the unrotated data.
+        // Check the file's length first, because that is cheap. The data that has not been rotated yet cannot be longer
+        // than the file.
         let length = self.file.metadata().map_or(0, |facts| facts.len());
         length > limits.max_bytes
             && self

@@ -147,7 +147,8 @@ impl Removal<'_> {
             self.moved += 1;
             match renameat(directory, name, self.root, to.as_str()) {
                 Ok(()) => return,
-                // An earlier attempt or the task already uses this name; try the next name.
+                // The name is taken, by a directory that an earlier removal attempt has moved here or by a file of the
+                // task. Try the next number.
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;
@@ -179,7 +180,8 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-    // Check the type first: pipes and devices have no such flags and should not be opened.
+    // Open only regular files and directories. Pipes and devices have no immutable or append-only flag, and opening
+    // them can have side effects.
     let facts = fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let kind = SFlag::from_bits_truncate(facts.st_mode & SFlag::S_IFMT.bits());
     if matches!(kind, SFlag::S_IFREG | SFlag::S_IFDIR)

@@ -67,7 +67,8 @@ struct Watched {
     name: &'static str,
     inode: u64,
     rotating: AtomicBool,
-    /// The last attempt failed, and the failure was logged.
+    /// True if the last attempt to rotate or watch this file failed. Further failures are not logged until a rotation
+    /// succeeds.
     failed: AtomicBool,
 }
 

@@ -121,7 +121,8 @@ impl Rule {
         Ok(())
     }
 
-    /// Returns whether an argument is compared more than once. As in runc, the comparisons are then alternatives.
+    /// Returns whether the rule has several conditions on the same system call argument. As in runc, such a rule
+    /// matches if any one of its conditions holds, instead of all conditions.
     fn is_alternatives(&self) -> bool {
         let arguments = self.args.as_deref().unwrap_or_default();
         let indices = arguments.iter().map(|argument| argument.index);
@@ -142,7 +143,8 @@ impl Argument {
 }
 
 impl Conditions {
-    /// Evaluates each condition for this machine and the capabilities `own`.
+    /// Returns for each condition of a seccomp rule whether it holds. Conditions test the machine's architecture, the
+    /// kernel version, or the container's capability set `own`.
     fn evaluate(&self, own: u64) -> impl Iterator<Item = bool> {
         let has = move |name: &String| capabilities(name).is_ok_and(|named| own & named != 0);
         let caps = self.caps.iter().flatten().map(has);

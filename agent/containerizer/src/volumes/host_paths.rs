@@ -58,8 +58,10 @@ pub(crate) enum HostPathError {
 }
 
 impl AllowedHostPaths {
-    /// Checks that tasks may mount the absolute `path`. The path must neither contain a `private` path nor be inside a
-    /// `private` path. Below the allowed path, `user` needs permission to search each directory.
+    /// Checks that a task may mount the absolute host path `path`, and resolves its symbolic links.
+    ///
+    /// `private` lists paths that tasks must not see. `path` must be neither above nor below any of them. `user` needs
+    /// search permission for each directory between the `--allowed-host-paths` entry and `path`.
     pub(crate) fn resolve(
         &self,
         path: &Path,

@@ -38,9 +38,11 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
     })
 }
 
-/// Creates the mount point `path` below `root`, a directory that is hidden from the container by a read-only mount.
-/// Writes through a writable copy of that mount. Other hidden directories are covered by the same file system, so the
-/// new, empty directories may appear there too.
+/// Creates the mount point `path` below `root`. In the container, `root` is hidden by a read-only mount, so this
+/// function creates the directories through a writable copy of that mount.
+///
+/// The container's other hidden directories are covered by the same file system, so the new, empty directories may
+/// appear there too.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let way = path.strip_prefix(root).map_err(io::Error::other)?;
     let cover = copy_mount(open_directory(root)?.as_fd())?;

@@ -16,7 +16,7 @@ pub(crate) fn open_named(
     name: &str,
     owner: Owner,
 ) -> io::Result<PathBuf> {
-    // Role and name were validated, so they cannot escape the directory.
+    // The role and the volume's name were validated, so the path built from them cannot lead out of `volumes/named`.
     let of_role = work_dir.join("volumes/named").join(role.replace('/', " "));
     DirBuilder::new().recursive(true).mode(0o700).create(&of_role)?;
     let path = of_role.join(name);

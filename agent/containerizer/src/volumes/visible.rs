@@ -11,12 +11,13 @@ use super::{VolumeError, disk_root, place};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeRoot {
     path: PathBuf,
-    /// The directory is the root of a MOUNT disk, of which tasks see only their volume.
+    /// True if `path` is the root directory of a MOUNT disk, instead of a `volumes` directory. The whole disk is then
+    /// hidden from tasks, except for their own volumes.
     is_whole_disk: bool,
 }
 
 impl VolumeRoot {
-    /// Returns the directory that holds the volumes on the disk of the work directory.
+    /// Returns `<work_dir>/volumes`, which holds the volumes that are not on a separate PATH or MOUNT disk.
     pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
         VolumeRoot { path: work_dir.join("volumes"), is_whole_disk: false }
     }
@@ -59,7 +60,8 @@ pub(crate) struct Visibility {
 }
 
 impl Visibility {
-    /// Makes the volumes among `resources` visible. [`show`](super::show()) mounts the volumes that a container gets later.
+    /// Hides all `roots`, except for the persistent volumes in the container's `resources`. Volumes that the container
+    /// gets after its launch are mounted by [`show`](super::show()).
     pub(crate) fn new(
         work_dir: &Path,
         roots: &[VolumeRoot],

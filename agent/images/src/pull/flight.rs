@@ -29,7 +29,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The result of a pull's task. Dropping the last clone aborts the task.
 type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
 
-/// The pulls that have waiting requests.
+/// The image pulls that are running or waiting to start. Concurrent requests for the same image share one pull.
 #[derive(Default)]
 pub(crate) struct Flights {
     /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same

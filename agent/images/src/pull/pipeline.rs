@@ -54,7 +54,8 @@ struct Unpacking {
 }
 
 impl<'a> Pipeline<'a> {
-    /// Leases all blobs at once, so that another pull cannot discard a blob which this pull is about to need.
+    /// Protects the download files of all layers from deletion right away. Otherwise another pull could delete a file
+    /// that this pull is about to need.
     pub(super) fn new(pull: &'a Pull, plan: &'a Plan, reporter: &'a Reporter) -> Pipeline<'a> {
         let input = |step: &Step| match &step.source {
             &LayerSource::Registry { origin, .. } => {

@@ -25,7 +25,8 @@ pub struct PullRequest {
 }
 
 impl PullRequest {
-    /// Returns a request that accepts a cached image, without credentials, owner or progress.
+    /// Returns a request with the default settings: a cached image is accepted, and there are no task credentials, no
+    /// tenant and no progress reports.
     pub fn new(reference: Reference) -> PullRequest {
         let owner = String::new();
         PullRequest { reference, always_pull: false, credentials: None, owner, progress: None }

@@ -45,7 +45,7 @@ struct AuthEntry {
     identitytoken: String,
 }
 
-/// An `auth` field that cannot be decoded.
+/// Error for an entry of Docker's configuration file whose `auth` field cannot be decoded.
 struct InvalidEntry;
 
 impl Keychain {

@@ -213,7 +213,7 @@ impl Endpoint {
     }
 }
 
-/// Returns whether a request may continue from `from` to `to` without losing TLS.
+/// Returns whether the URL `to` is at least as secure as `from`. Going from HTTPS to plain HTTP is not allowed.
 pub(super) fn is_as_secure(to: &Url, from: &Url) -> bool {
     matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http"))
 }

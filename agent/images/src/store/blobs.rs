@@ -26,7 +26,8 @@ impl Origin {
     }
 }
 
-/// A lease on a blob. A pull holds the lock while it downloads or unpacks the blob, so other pulls wait for its result.
+/// A shared handle to the download file of a layer. Garbage collection keeps the file while a pull has this handle. A
+/// pull holds the mutex while it downloads or unpacks the file, so other pulls wait for its result.
 pub(crate) type Blob = Arc<Mutex<BlobFile>>;
 
 /// The file of a blob. All methods block.
@@ -108,7 +109,8 @@ fn hash(file: File) -> io::Result<Hasher> {
 }
 
 impl ImageStore {
-    /// Leases a blob, without any I/O. Its file is created on first use.
+    /// Returns the handle to a blob's download file, which protects the file from garbage collection. Does no I/O: the
+    /// file is created on first use.
     pub(crate) fn blob(&self, origin: Origin) -> Blob {
         let mut index = self.index();
         let entry = index.blobs.entry(origin).or_insert_with(|| {

@@ -21,7 +21,8 @@ const CREDENTIALS_MAX: usize = 64;
 /// The credentials with which a request reads from a registry. They decide which cached images the request may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Access {
-    /// No credentials, or those of the agent, which every task may use.
+    /// The request has no task credentials. It reads anonymously or with the agent's own credentials, which every task
+    /// may use.
     Public,
     /// The credentials of a task, identified by their digest.
     Task(Digest),
@@ -36,7 +37,7 @@ impl Access {
 /// A stored image, as [`Images::list`](crate::Images::list) reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageSummary {
-    /// A reference to the image.
+    /// The image's name, in the syntax of an image reference such as `docker.io/library/alpine:3`.
     pub name: String,
     /// See [`Image::digest`].
     pub digest: String,
@@ -44,7 +45,7 @@ pub struct ImageSummary {
     pub size_bytes: u64,
     /// Time at which the image was last requested or released.
     pub last_used_unix_secs: u64,
-    /// True if the image has a lease.
+    /// True if the image is in use, for example by a container, so that garbage collection cannot remove it.
     pub in_use: bool,
 }
 

@@ -78,7 +78,7 @@ impl ImageStore {
         Ok(())
     }
 
-    /// Removes the given blobs and layers, unless they are leased. Logs a failure.
+    /// Removes the given blobs and layers, unless an image or a pull still uses them. Logs a failure.
     pub(crate) fn discard(&self, blobs: &[Origin], layers: &[Digest]) {
         let mut removal = Removal::new(self);
         blobs.iter().for_each(|origin| removal.blob(*origin));

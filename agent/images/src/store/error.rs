@@ -68,7 +68,7 @@ pub enum RemoveError {
 /// A failure of [`Images::cached_file`](crate::Images::cached_file).
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError<E> {
-    /// The caller's `fill` failed.
+    /// The `fill` callback, which writes the file's content, returned this error.
     #[error(transparent)]
     Fill(E),
 

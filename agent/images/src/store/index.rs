@@ -23,7 +23,8 @@ pub(super) struct Index {
     pub(super) files: HashMap<Digest, FileEntry>,
     /// The keys of the cached files that are being written.
     pub(super) filling: HashSet<Digest>,
-    /// Persistent leases by holder.
+    /// The images that each holder, such as a container, protects from garbage collection. These leases are stored on
+    /// disk, so they survive a restart.
     pub(super) leases: BTreeMap<String, Vec<Image>>,
 }
 
@@ -74,7 +75,8 @@ impl Index {
     }
 }
 
-/// Returns whether anything but the index refers to `item`.
+/// Returns whether `item` is in use, which means that a clone of the `Arc` exists besides the clone in the index.
+/// Garbage collection must keep such an item.
 pub(super) fn is_leased<T>(item: &Arc<T>) -> bool {
     Arc::strong_count(item) > 1
 }

@@ -1,4 +1,5 @@
-//! Leases that survive a restart of the agent.
+//! Persistent leases: records that protect a container's images from garbage collection, even across a restart of the
+//! agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -12,7 +13,8 @@ use super::records::{LEASES, LeaseRecord, encode};
 use super::{ImageStore, StoreError};
 use crate::image::Image;
 
-/// Maximum time to wait for a lease to be written while the disk is full or slow.
+/// Maximum time to wait until the record that protects a holder's images (its lease) is written. The write can take
+/// long if the disk is full or slow.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ImageStore {
@@ -54,7 +56,8 @@ impl ImageStore {
         }
     }
 
-    /// Releases all holders that are not `live`, and returns the remaining leases.
+    /// Ends the leases of all holders (such as containers) that are not in `live`, so that their images can be garbage
+    /// collected. Returns the images of each remaining holder.
     pub(crate) fn retain_leases(&self, live: &BTreeSet<String>) -> BTreeMap<String, Vec<Image>> {
         let mut leases = self.index().leases.clone();
         for (holder, _) in leases.extract_if(.., |holder, _| !live.contains(holder)) {

@@ -72,7 +72,7 @@ pub(super) struct Partial {
 }
 
 impl Partial {
-    /// Returns the temporary path that belongs to the final path `complete`.
+    /// Returns the temporary path (`*.partial`) for the file or layer whose final path is `complete`.
     pub(super) fn of(complete: &Path) -> Partial {
         Partial { path: complete.with_extension("partial") }
     }

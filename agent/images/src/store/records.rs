@@ -64,8 +64,9 @@ pub(super) fn encode(record: &impl Serialize) -> Vec<u8> {
     )
 }
 
-/// Passes each record of a family to `restore`. Adds a deletion to `stale` for each record that cannot be decoded or
-/// for which `restore` returns `None`; the cache then pulls that data again.
+/// Passes each record of the RocksDB column family `family` to `restore`. If a record cannot be decoded, or `restore`
+/// returns `None`, adds the record's deletion to the batch `stale`. The data of such a record is downloaded again when
+/// it is needed.
 pub(super) fn load<T: DeserializeOwned>(
     records: &Store,
     family: &'static str,

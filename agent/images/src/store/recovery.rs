@@ -82,7 +82,8 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    /// Builds the index. Returns the deletions of the records whose data is missing.
+    /// Builds the in-memory index from the database. Returns a write batch that deletes the records that are unreadable
+    /// or whose files are missing.
     fn load(&mut self, records: &Store) -> Result<Batch, StoreError> {
         let mut stale = Batch::new();
         load(records, LAYERS, &mut stale, |key, record| self.restore_layer(key, record))?;

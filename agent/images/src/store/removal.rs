@@ -95,7 +95,8 @@ impl Removal<'_> {
         }
     }
 
-    /// Returns the images that have no lease, and that neither the configuration nor `excluded` protects.
+    /// Returns the images that garbage collection may remove: those that are not in use, and are listed neither in the
+    /// configuration's `excluded_images` nor in `excluded`.
     fn removable_images(
         &mut self,
         excluded: &[Reference],
@@ -137,7 +138,8 @@ impl Removal<'_> {
         }
     }
 
-    /// Removes an image without a lease, and the layers that only this image uses.
+    /// Removes an image, and the layers that only this image uses. The caller must have checked that the image is not
+    /// in use.
     pub(super) fn image(&mut self, key: &ImageKey) {
         let Some(entry) = self.index.images.remove(key) else { return };
         let layers = Vec::from_iter(entry.content.layers.iter().map(|layer| layer.chain_id));
@@ -148,7 +150,7 @@ impl Removal<'_> {
         layers.into_iter().for_each(|chain_id| self.layer(chain_id));
     }
 
-    /// Removes a cached file without a lease.
+    /// Removes a cached file. The caller must have checked that the file is not in use.
     fn file(&mut self, key: Digest) {
         let Some(entry) = self.index.files.remove(&key) else { return };
         self.batch.add_delete(FILES, key.to_string());

@@ -20,7 +20,7 @@ pub(super) struct Node<'a> {
     /// The path relative to the root, without links and `..`.
     pub(super) path: PathBuf,
     pub(super) metadata: Metadata,
-    /// The topmost layer that contains the node.
+    /// The directory of the topmost layer that contains this file or directory.
     pub(super) layer: &'a Path,
     /// The lower layers that are merged into this directory, topmost first.
     merged: Vec<&'a Path>,
@@ -62,7 +62,7 @@ impl MergedView {
         }
     }
 
-    /// Looks up a cleaned path without following any link.
+    /// Looks up a path that is relative and has no `.` or `..` components. Does not follow symbolic links.
     pub(super) fn lookup(&self, path: &Path) -> io::Result<Option<Node<'_>>> {
         let mut layers = self.layers.iter().rev().map(PathBuf::as_path);
         let Some(layer) = layers.next() else { return Ok(None) };

@@ -63,7 +63,8 @@ impl Walk {
         walk
     }
 
-    /// Descends to the next name. Returns false at the end of the path.
+    /// Appends the next file name of the remaining path to the current path, after applying any `/`, `.` and `..`
+    /// before that name. Returns false at the end of the path.
     pub(super) fn advance(&mut self) -> io::Result<bool> {
         while let Some(name) = self.remaining.pop() {
             match name.as_encoded_bytes() {

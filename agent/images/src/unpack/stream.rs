@@ -18,7 +18,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// while the unpacker writes many small files.
 const CHUNKS_AHEAD: usize = 16;
 
-/// The properties that a layer must have.
+/// The digests and the size limit against which a layer is verified while it is read.
 pub(crate) struct Expected {
     /// Digest of the compressed blob, unless it was checked before.
     pub(crate) blob: Option<Digest>,

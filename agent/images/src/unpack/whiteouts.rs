@@ -16,11 +16,12 @@ const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 /// The device number of a whiteout in overlayfs.
 pub(super) const WHITEOUT_DEVICE: u64 = 0;
 
-/// The meaning of a name that starts with `.wh.`.
+/// A deletion marker in a layer's archive: an entry whose name starts with `.wh.` and that hides files of the lower
+/// layers.
 pub(super) enum Marker<'a> {
     /// Hides all content that lower layers have in the directory.
     Opaque,
-    /// Hides one name of the lower layers.
+    /// Hides the file or directory with this name in the lower layers.
     Whiteout(&'a OsStr),
     /// The marker has no valid file name after `.wh.`, and is ignored.
     Meaningless,

@@ -57,7 +57,8 @@ impl Host {
         }))
     }
 
-    /// Unpacks layers, also on top of failed layers, and checks that each changes nothing but its own directory.
+    /// Unpacks the archives as a stack of layers, and continues even if a layer fails to unpack. Asserts that unpacking
+    /// a layer changes nothing outside the layer's directory, and does not copy the secret file into the layer.
     fn assert_contained(&self, archives: &[Vec<u8>]) {
         let mut lower = Vec::new();
         for archive in archives {

@@ -47,7 +47,8 @@ impl Subscriber for Killer {
     fn exit(&self, _: &Id) {}
 }
 
-/// Pulls, holds and removes an image, and exits. Returns if this process is not a child.
+/// In the child process that a crash test starts: pulls an image, protects it with `Images::hold`, releases and removes
+/// it, and exits. In the test's own process, returns immediately.
 async fn act_as_child() {
     let Ok(arguments) = env::var(CHILD) else { return };
     let [step, directory, reference] = Vec::from_iter(arguments.lines())[..] else { panic!() };

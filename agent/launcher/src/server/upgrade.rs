@@ -74,7 +74,8 @@ impl Server {
         sequence: u64,
         program: BorrowedFd<'_>,
     ) -> io::Result<Infallible> {
-        // This works even if the binary was replaced on disk.
+        // Open the running binary, so that the new binary can roll back to it. `/proc/self/exe` works even if the file
+        // was replaced on disk.
         let own = File::open("/proc/self/exe")?;
         let (state, mut kept) = self.state(requester, sequence, own.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
@@ -238,7 +239,8 @@ impl Server {
             added.map_err(|errno| cannot_watch(errno.into()))?;
         }
 
-        // Nothing fails from here on: all descriptors are open and distinct.
+        // No step can fail from here on. In particular `take` succeeds, because the checks above have shown that all
+        // descriptors were inherited and are distinct.
         let mut take = |number: RawFd| {
             inherited.remove(&number).ok_or_else(|| {
                 format!("file descriptor {number} was not inherited from the previous binary")

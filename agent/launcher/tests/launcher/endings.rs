@@ -83,8 +83,8 @@ fn signals_reach_the_whole_process_group() {
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
     let server = "exec 2>/dev/null; trap 'echo asked; sleep 0.2; echo ended; exit' TERM; echo ready; while :; do sleep 0.01; done";
-    // One server is in the shell's process group, the other in its own session. A second signal would print a second
-    // line.
+    // Test a server in the shell's process group, and a server in its own session. Each server must get SIGTERM exactly
+    // once; a second signal would print "asked" again.
     for (id, script) in [
         ("group", format!("sh -c \"{server}\" & wait")),
         ("session", format!("setsid sh -c \"{server}\" & wait")),

@@ -61,7 +61,7 @@ impl Entered {
         Ok(Entered { socket: Some(socket) })
     }
 
-    /// The next report; `None` at the end.
+    /// Returns the next report about the command, or `None` once the report socket is closed.
     fn next(&self) -> Option<CheckReport> {
         let socket = self.socket.as_ref().expect("open");
         let mut packet = [0; CheckReport::SIZE];
@@ -188,7 +188,7 @@ fn runs_as_the_container_was_launched() {
     let expected = "65534\n65532 101\nlaunch me\nSeccomp:\t2\n";
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), expected);
-    // The context survives an upgrade.
+    // After an upgrade, the launcher must still know the container's user, restrictions and environment.
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);

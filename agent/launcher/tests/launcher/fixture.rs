@@ -125,7 +125,7 @@ impl Fixture {
         }
     }
 
-    /// The state that the list gives for a container.
+    /// Returns a container's state from the launcher's list of containers, or `None` if the container is not listed.
     pub fn state(&self, id: &str) -> Option<ContainerState> {
         let list = self.client().list().expect("list");
         list.into_iter().find(|c| c.id == id).map(|c| c.state)

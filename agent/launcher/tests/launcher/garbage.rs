@@ -79,7 +79,7 @@ fn await_rest(pid: i32) {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
-    // Sample repeatedly to rule out a brief sleep.
+    // Require 20 consecutive samples in the sleeping state, because a busy process can sleep briefly too.
     let mut rests = 0;
     while rests < 20 {
         assert!(Instant::now() < end, "process {pid} does not come to rest");

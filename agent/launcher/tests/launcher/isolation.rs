@@ -88,7 +88,7 @@ fn user_groups_directory_and_mask_are_as_asked() {
     assert_eq!(PathBuf::from(line(&mut output)), fixture.directory.path());
     assert_eq!(line(&mut output), "0022");
     assert_eq!(line(&mut output), "a b=c");
-    // The three variables are PATH, A, and the PWD that the shell adds.
+    // The command has three environment variables: `PATH`, `A`, and the `PWD` that the shell adds.
     assert_eq!(line(&mut output), "3");
     assert_eq!(line(&mut output), "CapPrm:CapEff:CapAmb:");
     assert_eq!(line(&mut output), "denied");

@@ -31,7 +31,7 @@ fn reconnected_agent_sees_missed_changes() {
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
     assert_eq!(states, [("live", live, ContainerState::Running), ("quick", quick, exited)]);
     assert_eq!(list[0].start_time_ticks, started);
-    // New events are delivered again.
+    // After the reconnect, the client receives the launcher's events again.
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
 }

@@ -7,7 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use crate::enter::{Entered, container, output};
 use crate::fixture::{Fixture, Setup, line};
 
-/// Tries each way to access another process of the same user. The arguments are the targets.
+/// A Python script that tries several ways to access another process of the same user, such as ptrace. Its arguments
+/// name the processes to attack.
 const ATTACK: &str = r#"
 import ctypes, os, sys
 libc = ctypes.CDLL(None, use_errno=True)

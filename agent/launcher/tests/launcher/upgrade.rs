@@ -190,7 +190,8 @@ fn upgrade_preserves_connections_and_queued_packets() {
     }
     let list = fixture.client().list().expect("list");
     assert_eq!(list.len(), 40);
-    // Concurrent requests produce more replies than the socket can buffer.
+    // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer. The replies that
+    // the launcher has queued must survive the upgrade.
     let askers = std::thread::scope(|scope| {
         let ask = || assert_eq!(second.list().expect("list"), list);
         let askers: Vec<_> = (0..LISTS).map(|_| scope.spawn(ask)).collect();

@@ -13,7 +13,8 @@ use crate::upgrade::{successor, upgrade};
 /// CHOWN and KILL.
 const CAPABILITIES: u64 = 1 | 1 << 5;
 
-/// Describes a container that can use the zygote.
+/// Returns the setup of a container that the launcher can fork from its zygote, a template process that already has the
+/// container's capabilities and seccomp filter.
 fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");

@@ -114,7 +114,8 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
                 all.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
                 done.store(true, Ordering::Release);
             });
-            // A follower that keeps up sees the same bytes despite rotation.
+            // This thread reads the output while it is written, like `tail -f`. It must see exactly the written bytes
+            // despite the rotations.
             let follower = scope.spawn(|| {
                 let log = fixture.log();
                 let mut seen = Vec::new();

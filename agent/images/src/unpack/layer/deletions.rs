@@ -13,8 +13,8 @@ use crate::unpack::error::Fault;
 use crate::unpack::whiteouts::{Marker, create_whiteout, is_opaque, remove_whiteouts, set_opaque};
 
 impl LayerWriter<'_> {
-    /// Applies a whiteout or an opaque marker in the directory `parent`. Writes nothing if there is nothing to
-    /// hide.
+    /// Applies a deletion marker (a `.wh.*` entry of the archive) in the directory `parent`. The marker hides one file
+    /// of the lower layers, or all their files in that directory. Writes nothing if there is nothing to hide.
     pub(super) fn delete(&mut self, parent: &Path, marker: Marker<'_>) -> Result<(), Fault> {
         let Some(parent) = self.view.resolve(parent)?.filter(|node| node.metadata.is_dir()) else {
             return Ok(());

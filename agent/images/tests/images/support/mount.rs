@@ -1,4 +1,4 @@
-//! Overlays and small disks.
+//! Mounts overlays and small file systems for tests.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
