@@ -61,7 +61,8 @@ const IN_FLIGHT_MAX: usize = 64;
 /// fail if that takes too much memory.
 const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum number of positions in `Leader::unlogged`.
+/// Maximum number of entries in `Leader::unlogged`, which tracks commands that were too large for the log. Beyond it,
+/// the oldest entry is forgotten.
 const UNLOGGED_MAX: usize = 4096;
 
 /// Time for which the removal of a task from the registry is delayed, so that it can share a log entry with other
@@ -69,7 +70,8 @@ const UNLOGGED_MAX: usize = 4096;
 /// agent resends an unacknowledged update only after ten seconds.
 const REMOVALS_WAIT: Duration = Duration::from_millis(200);
 
-/// Maximum number of task removals that are delayed at a time. This is far fewer than fit into one log entry.
+/// Number of delayed task removals at which they are appended to the log at once, without waiting for `REMOVALS_WAIT`.
+/// This many easily fit into one log entry.
 const REMOVALS_MAX: usize = 4096;
 
 /// An outgoing message of the core.
@@ -111,8 +113,8 @@ pub(crate) trait Log {
     /// Appends an entry to the log. The loop receives a `Notice::Committed` when the entry is committed.
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()>;
 
-    /// Asks a quorum to confirm the leadership; the confirmation arrives with `token`. Returns false if this
-    /// master is the only voter and needs no confirmation.
+    /// Asks a quorum to confirm that this master still leads. The loop receives the confirmation as a
+    /// `Notice::Confirmed` with `token`. Returns false if this master is the only voter and needs no confirmation.
     fn confirm(&self, token: u64) -> anyhow::Result<bool>;
 
     /// Returns a message if the disk is too full to accept new state.
@@ -122,7 +124,8 @@ pub(crate) trait Log {
 /// An entry that was appended and is not committed yet.
 #[derive(Debug)]
 struct InFlight {
-    /// Once this entry is committed, all commands up to this position are committed.
+    /// Position (sequence number) of the last command of the core that is complete with this entry. Committing the
+    /// entry releases the messages that wait for this position or an earlier one.
     completes: Position,
     bytes: usize,
     since: Instant,
@@ -152,7 +155,7 @@ pub(crate) struct Leader<L> {
     persisted: Position,
     /// Positions of commands that were too large for the log. Messages that depend on them are not sent.
     unlogged: BTreeSet<Position>,
-    /// Deadline for appending the next entry, if commands are waiting.
+    /// Time at which the commands in `gathered` must be appended to the log; `None` if no command is waiting.
     gathered_due: Option<Instant>,
     /// True if the core was told that the disk is full.
     short: bool,
@@ -374,7 +377,7 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Carries out all effects of a round, including the effects that they trigger.
+    /// Carries out all pending effects of the core, including any further effects that they trigger.
     fn settle(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
         while let Some(effect) = self.core.poll_effect() {
@@ -428,12 +431,13 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// Returns whether the in-flight limits allow another entry.
+    /// Returns whether another entry may be appended to the log, given the limits on the number and size of uncommitted
+    /// entries.
     fn may_append(&self) -> bool {
         self.in_flight.len() < IN_FLIGHT_MAX && self.in_flight_bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Appends the waiting commands to the log, as far as the in-flight limits allow.
+    /// Appends the waiting commands to the log, until the number or size of uncommitted entries reaches its limit.
     fn append(&mut self) -> anyhow::Result<()> {
         while self.may_append() {
             let Some((entry, completes, bytes)) = self.gathered.next() else {
@@ -449,8 +453,8 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// Records that the latest command is too large for the log. The core checks request sizes, so this
-    /// indicates a missing limit there. It may fail one request but never ends the leadership.
+    /// Records that the latest command is too large for the log. This indicates a missing size check in the core. The
+    /// request that caused the command fails, but this master stays the leader.
     fn note_unlogged(&mut self, too_large: &TooLarge) {
         tracing::error!(
             position = self.persisted.0,

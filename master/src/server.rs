@@ -46,7 +46,7 @@ pub(crate) struct Dispatcher {
     role: watch::Receiver<Role>,
     metrics: Arc<Metrics>,
     store: Store,
-    /// Source of stale reads while this master is a follower.
+    /// The follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does not lead.
     copy: watch::Receiver<Readers>,
     budget: Budget,
 }

@@ -7,7 +7,7 @@ use prost::encoding;
 
 /// Sets the allocation role of the resources that have no allocation yet.
 pub fn allocate(resources: &mut [v1::Resource], role: &str) {
-    // Masters of earlier releases send no role.
+    // Masters of earlier Mezzo releases send no allocation role with a launch. Leave the resources unchanged then.
     if role.is_empty() {
         return;
     }

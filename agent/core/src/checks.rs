@@ -37,8 +37,8 @@ use self::schedule::Schedule;
 pub(crate) use self::status::empty_status;
 use self::status::status_of;
 
-/// Number of unacknowledged updates at which checks stop adding more. Otherwise a flapping task of a disconnected framework would
-/// fill memory and disk.
+/// Number of a task's unacknowledged status updates at which the agent stops reporting check results. Without the
+/// limit, a task whose health keeps changing would fill memory and disk while its framework is disconnected.
 pub(crate) const PENDING_UPDATES_MAX: usize = 16;
 
 /// The checks of a running task.
@@ -48,7 +48,7 @@ pub(crate) struct Checks {
     check: Option<Schedule>,
     /// Latest result of the health check, reported or not.
     healthy: Option<bool>,
-    /// Latest result of the general check, reported or not.
+    /// Latest result of the general check (`TaskInfo.check`, as opposed to the health check), reported or not.
     check_status: Option<v1::CheckStatusInfo>,
     /// The check whose latest result still has to be reported. Reporting was postponed because the task had too many
     /// unacknowledged updates.
@@ -208,7 +208,8 @@ impl Checks {
         })
     }
 
-    /// Returns the postponed check if the results still differ from `latest`.
+    /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
+    /// `None` if the task's status `latest` already shows the current check results.
     pub(crate) fn take_postponed(&mut self, latest: &v1::TaskStatus) -> Option<CheckKind> {
         let differs = latest.healthy != self.healthy || latest.check_status != self.check_status;
         self.postponed.take().filter(|_| differs)

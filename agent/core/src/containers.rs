@@ -27,7 +27,7 @@ impl Core {
         id
     }
 
-    /// Launches a container once its records are durable.
+    /// Asks the I/O shell to launch a container, once all earlier checkpoint writes are durable.
     pub(crate) fn launch_container(
         &mut self,
         id: ContainerId,
@@ -156,7 +156,7 @@ impl Core {
 
     pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: Ending) {
         self.end_owner(now, id, ending);
-        // Leftover processes and the cgroups still need cleaning up.
+        // The command has exited. Destroy the container to kill leftover processes and remove its cgroups.
         self.containers.destroy(id, &mut self.output);
     }
 
@@ -219,7 +219,8 @@ impl Core {
         }
     }
 
-    /// Destroys the recorded and the observed containers that no live task or executor uses.
+    /// Destroys the containers that no live task or executor uses. This covers the containers in the checkpoint, and
+    /// the containers that were only found on the host (`observed`).
     pub(crate) fn destroy_orphans(&mut self, observed: &BTreeMap<ContainerId, Observed>) {
         self.containers.destroy_unused(&self.tasks, &self.executors, &mut self.output);
         for id in observed.keys().filter(|id| !self.containers.contains(id)) {

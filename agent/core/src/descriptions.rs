@@ -56,7 +56,8 @@ impl DescriptionKey {
     }
 }
 
-/// The descriptions that have records of their own, each with its summary.
+/// The descriptions (`FrameworkInfo`, `TaskInfo`, `ExecutorInfo`) that are checkpointed in separate records because
+/// they are large. Each has a summary, a shortened copy that goes into the task or executor record instead.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     frameworks: BTreeMap<FrameworkId, StoredFramework>,
@@ -156,8 +157,12 @@ impl Descriptions {
         self.frameworks.get(id).map_or_else(|| Arc::new(inline), |stored| stored.info.clone())
     }
 
-    /// Returns the framework's summary, or `None` if its description stays inline. Adds the description to `changes` unless it
-    /// is stored already. A stored description never moves back inline, because existing records rely on it.
+    /// Decides how a `FrameworkInfo` is checkpointed. Returns `None` if it is small and goes into the task or executor
+    /// record in full. Otherwise returns a summary (a shortened copy) for that record, and adds a separate record with
+    /// the full `FrameworkInfo` to `changes`, unless it is stored already.
+    ///
+    /// Once a framework has a separate record, it keeps that record even if its `FrameworkInfo` shrinks, because
+    /// existing task and executor records rely on it.
     pub(crate) fn store_framework(
         &mut self,
         id: &FrameworkId,

@@ -24,7 +24,8 @@ use crate::tasks::memory_of_task;
 /// `after` wait behind it, so that, for example, a container is launched before it is signalled.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Writes to the checkpoint. The nth write has position n.
+    /// Writes changes to the checkpoint. The writes are numbered from 1. Other effects name such a number, a
+    /// *position*, in their `after` field to wait for that write.
     Persist(Persist),
     Send {
         link: LinkId,

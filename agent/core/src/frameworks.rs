@@ -22,9 +22,9 @@ impl Core {
         {
             return;
         }
-        // Skip undelivered tasks: their records can be large, and a framework can update its description arbitrarily
-        // often. If the agent later recovers an outdated description from such a record, the master resends the current
-        // description.
+        // Write the new `FrameworkInfo` into the framework's task records. Skip tasks that still wait for their
+        // executor: their records can be large, and a framework can update its `FrameworkInfo` arbitrarily often. If
+        // the agent later recovers an outdated `FrameworkInfo` from such a record, the master resends the current one.
         let mut changes = Vec::new();
         for key in self.tasks.keys_where(|key, task| key.0 == id && !task.is_undelivered()) {
             self.record_task(&key, &mut changes);

@@ -56,6 +56,7 @@ pub enum Input {
     },
     /// Leaves the cluster permanently: the agent unregisters and ends every task.
     Leave,
-    /// Leaves like `Leave`, but unregisters last. If the agent is killed meanwhile, its next start recovers the tasks.
+    /// Leaves the cluster like `Leave`, but ends all tasks first and unregisters afterwards. If the agent is killed in
+    /// between, it recovers the remaining tasks at its next start.
     EndTasksAndLeave,
 }

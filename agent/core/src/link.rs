@@ -18,7 +18,8 @@ use crate::statistics::Statistics;
 impl Core {
     pub(crate) fn link_up(&mut self, now: Now, id: LinkId) {
         if !self.departure.is_member() {
-            // The agent has left the cluster. Registering now would create a new agent that disappears at once.
+            // The agent has left the cluster and is about to exit. If it registered now, the master would add it as a
+            // new agent, only to lose it at once.
             return self.close_link(id, "the agent left the cluster");
         }
         if let Some(old) = self.link.id() {

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use mezzo_types::FrameworkId;
 
-/// A memory budget that several holders, such as frameworks, share. Once the budget is used up, only holders that have
-/// less than an equal share get more. The largest holders are therefore refused first, and a new holder always gets
-/// memory.
+/// A memory budget that several holders, such as frameworks, share.
 ///
-/// The limit is soft: a hundred holders that each take all they can get use about four times the limit.
+/// Once the budget is used up, a holder gets more only while it stays within an equal share: the budget divided by the
+/// number of holders. The largest holders are therefore refused first, and a new holder still gets its share.
+///
+/// The total can thus exceed the budget. If a hundred holders arrive one after another and each takes all it can get,
+/// they use about four times the budget.
 #[derive(Debug)]
 pub struct MemoryBudget<K> {
     max: usize,

@@ -25,7 +25,8 @@ impl Output {
         self.position
     }
 
-    /// Writes changes atomically, so that they survive a crash of the agent.
+    /// Queues an atomic write to the checkpoint. The write survives a crash of the agent process, but is not synced to
+    /// disk.
     pub(crate) fn persist(&mut self, changes: Vec<Change>) {
         self.push(Effect::Persist(Persist { changes, synced: false }));
     }
@@ -37,12 +38,12 @@ impl Output {
         }
     }
 
-    /// Writes changes atomically, so that they survive a power loss.
+    /// Queues an atomic write to the checkpoint that is synced to disk, so that it also survives a power loss.
     pub(crate) fn persist_synced(&mut self, changes: Vec<Change>) {
         self.push(Effect::Persist(Persist { changes, synced: true }));
     }
 
-    /// Sends a message once all earlier writes are durable.
+    /// Sends a message to the master once all earlier checkpoint writes are durable.
     pub(crate) fn send(&mut self, link: LinkId, message: agent_to_master::Message) {
         self.send_after(link, message, self.position);
     }
@@ -61,7 +62,7 @@ impl Output {
         self.push(Effect::View(change));
     }
 
-    /// Queues an effect that waits until all earlier writes are durable.
+    /// Queues an effect that waits until all earlier checkpoint writes are durable.
     pub(crate) fn when_durable(&mut self, effect: impl FnOnce(Position) -> Effect) {
         self.push(effect(self.position));
     }

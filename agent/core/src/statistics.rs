@@ -28,7 +28,7 @@ pub struct Statistics {
     /// Updates from executors. An update is invalid if it is malformed or names an unknown task.
     pub updates_valid: u64,
     pub updates_invalid: u64,
-    /// Operations, by terminal state.
+    /// Number of ended operations, by terminal state.
     pub operations_ended: BTreeMap<OperationState, u64>,
     /// Duplicate operations.
     pub operations_repeated: u64,
@@ -41,10 +41,11 @@ pub struct Statistics {
     /// Finished health checks, and the failures among them.
     pub health_checks: u64,
     pub health_checks_failed: u64,
-    /// Finished general checks, and how many of them produced no result.
+    /// Number of finished general checks (`TaskInfo.check`, as opposed to health checks), and how many of them produced
+    /// no result.
     pub checks: u64,
     pub checks_failed: u64,
-    /// Checks of either kind that the agent could not run.
+    /// Number of health checks and general checks (`TaskInfo.check`) that the agent could not run.
     pub checks_unavailable: u64,
 }
 

@@ -120,7 +120,7 @@ impl Core {
         }
     }
 
-    /// Removes a task from memory. Returns the deletions of its records.
+    /// Removes a task from memory. Returns the changes that delete its records from the checkpoint.
     pub(crate) fn remove_task(&mut self, key: &TaskKey) -> Vec<Change> {
         let Some(task) = self.tasks.remove(key, &mut self.frameworks) else { return Vec::new() };
         self.output.view(ViewChange::TaskGone(key.0.clone(), key.1.clone()));

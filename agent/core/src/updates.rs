@@ -54,7 +54,7 @@ impl Core {
         if is_terminal(status.state()) {
             former_executor = task.executor_key(key);
             *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
-            // A command task counts as its own executor in this statistic.
+            // A command task has no separate executor, so its end also counts as the end of an executor.
             self.statistics.executors_ended += u64::from(former_executor.is_none());
         }
         if self.add_update(now, key, uuid, status, &mut changes) {
@@ -122,8 +122,8 @@ impl Core {
             Acknowledged::Duplicate => {}
             Acknowledged::Advanced => {
                 let in_task_record = changes.is_empty();
-                // Rewrite the task record if it holds the acknowledged update, or if no update is left. In the second
-                // case the record must preserve the task's latest status.
+                // Rewrite the task record if the acknowledged update is stored inside it. Also rewrite it if no
+                // unacknowledged update is left, because then only the task record can hold the task's latest status.
                 if in_task_record || self.updates.pending(&key).next().is_none() {
                     self.record_task(&key, &mut changes);
                 }

@@ -1,4 +1,4 @@
-//! Drives all agents on one connection from a single task: opens their streams, forwards messages and runs their
+//! Drives all agents on one connection from a single async task: opens their streams, forwards messages and runs their
 //! timers. The work per message does not depend on the number of agents.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -56,8 +56,8 @@ struct Agent {
     links: u64,
     /// Current reconnect backoff.
     wait: Duration,
-    /// Time at which the core's timer is scheduled, if any. It may be earlier than the core's deadline, but never
-    /// later.
+    /// Monotonic time of the timer that is scheduled for this agent's core, if any. It may be earlier than the time
+    /// that `Machine::timeout` asks for, but never later.
     alarm: Option<u64>,
     /// Time of registration; `None` while unregistered.
     registered: Option<u64>,
@@ -247,7 +247,8 @@ impl Carrier {
                 carried.link.take_if(|(own, _)| *own == link);
                 let good = carried.registered.map(|since| now.mono_ns.saturating_sub(since));
                 carried.machine.link_down(now, link, &mut self.wants);
-                // After a stable link, reconnect without backoff: a new leader is probably ready.
+                // If the agent was registered for at least `GOOD_LINK`, reconnect without backoff. The likely cause of
+                // the disconnection is a failover, and a new leader is probably ready.
                 match good.is_some_and(|lasted| u128::from(lasted) >= GOOD_LINK.as_nanos()) {
                     true => self.to_dial.push_back(agent),
                     false => self.dial_later(now, agent),

@@ -47,7 +47,7 @@ pub enum FleetError {
 pub(crate) struct Tally {
     registered: watch::Sender<u32>,
     left: AtomicU32,
-    /// A connection failure has already been logged.
+    /// True if a connection failure has already been logged.
     complained: AtomicBool,
 }
 

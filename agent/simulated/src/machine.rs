@@ -306,7 +306,8 @@ mod tests {
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&wants);
         assert!(world.machine.running.is_empty());
-        // A late timer is ignored; timers are not cancelled when a command is killed.
+        // Ending the command a second time has no effect. This happens with killed commands, whose timers are not
+        // cancelled.
         world.machine.ends(world.now, &container, &mut Vec::new());
     }
 

@@ -15,7 +15,7 @@ use crate::fleet::Tally;
 
 /// The same backoff as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
-/// After a link that lasted this long, agents reconnect without backoff.
+/// If an agent was registered for at least this long before it lost its connection, it reconnects without backoff.
 pub(crate) const GOOD_LINK: Duration = Duration::from_millis(500);
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +68,8 @@ impl Route {
         self.state = State::Found { leader_search, client, leads: None };
     }
 
-    /// Records that a stream was opened on connection `number`.
+    /// Records that the master accepted an agent's stream, which shows that this master is the leader. Does nothing if
+    /// `number` is the generation number of an earlier connection.
     pub(crate) fn opened(&mut self, number: u64) {
         if number == self.number
             && let State::Found { leader_search, leads, .. } = &mut self.state
@@ -79,8 +80,9 @@ impl Route {
         }
     }
 
-    /// Records that opening a stream failed. Returns true if the master is at fault rather than the agent. The route
-    /// then looks for another master, and the agent may retry without backoff.
+    /// Records that opening an agent's stream failed on the connection with the generation number `number`. Returns
+    /// true if the master was unavailable or that connection has been replaced. The route then finds another master,
+    /// and the agent may retry without backoff.
     pub(crate) fn failed(&mut self, number: u64, status: &Status) -> bool {
         self.tally.unreachable(status.message());
         if number != self.number {

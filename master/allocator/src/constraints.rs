@@ -148,7 +148,7 @@ fn predicate(
     })
 }
 
-/// The value that a constraint's selector finds on an agent.
+/// The agent's value for the attribute, hostname, region or zone that a constraint tests.
 enum Found<'a> {
     Nothing,
     Text(&'a str),

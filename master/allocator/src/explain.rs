@@ -63,7 +63,8 @@ pub enum ClaimStanding {
 /// A group of agents that are not offered to a framework for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The reason. `None` means that the agents will be offered, unless a framework earlier in the order takes them.
+    /// The reason why these agents are not offered. `None` means that nothing prevents an offer, although a framework
+    /// earlier in the allocation order may get the agents first.
     pub obstacle: Option<Obstacle>,
     pub agents: u64,
     pub example: AgentId,

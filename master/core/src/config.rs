@@ -47,13 +47,13 @@ pub struct Config {
 /// A rate limit: `permits` events per period `per`, spread evenly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RateLimit {
-    /// Number of permits; at least 1.
+    /// Number of events that are allowed per period `per`; at least 1.
     pub permits: u32,
     pub per: Duration,
 }
 
 impl RateLimit {
-    /// Returns the minimum interval between two permits.
+    /// Returns the minimum interval between two events.
     pub fn interval(self) -> Duration {
         self.per / self.permits.max(1)
     }

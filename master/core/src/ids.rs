@@ -14,8 +14,9 @@ use crate::master::Master;
 /// may be this far ahead of the counter, or as high as [`number_of_clock`].
 const SKIPPED_MAX: u64 = 1 << 20;
 
-/// Threshold above which an id counter is considered corrupt. Earlier releases let a forged agent id advance the
-/// counter that far. A corrupt counter is reset to a value derived from the clock.
+/// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's
+/// id, so a forged id could advance the counter almost to `u64::MAX`. A corrupt counter is reset to a value derived
+/// from the clock.
 const LOST: u64 = 1 << 62;
 
 /// The cluster's id, and the counters from which new ids are numbered.
@@ -88,8 +89,8 @@ impl Master {
         node_id
     }
 
-    /// Advances the counter past the number in the framework's id, so that the id is not issued again. A number that is
-    /// too high to be genuine is ignored, because the counter never reaches it.
+    /// Advances the counter past the number in the framework's id, so that the id is not issued again. Ignores a number
+    /// that is too high to be genuine, so that a forged id cannot exhaust the counter.
     pub(crate) fn skip_framework_id(&mut self, now: Now, id: &FrameworkId) {
         if self.ids.is_invented_framework(now, id) {
             return;
@@ -116,8 +117,8 @@ impl Master {
     }
 }
 
-/// Returns the number from which on an agent or framework id counts as forged. `next` is the id counter. Genuine ids
-/// can be above the counter if the registry was restored from an older backup.
+/// Returns the lowest number that marks an agent or framework id as forged. `next` is the id counter. The result is
+/// higher than `next`, because genuine ids can be above the counter if the registry was restored from an older backup.
 fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }

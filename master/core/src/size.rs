@@ -73,8 +73,9 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Limits the time for parsing the range and set resources of one call. Merging a resource into a list scans the ranges
-/// and set items that are already in the list; this is the maximum total number scanned.
+/// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a
+/// list, which requires a scan of all ranges and set items that are already in the list. This constant is the maximum
+/// number of ranges and items scanned in total.
 const VALUES_MAX: usize = 1_000_000;
 
 /// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
@@ -465,7 +466,7 @@ fn description_bytes(task: &v1::TaskInfo) -> usize {
         + length(task.health_check.as_ref())
 }
 
-/// Checks the size that an operator command would have in the log.
+/// Checks that an operator command is small enough for the replicated log.
 pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), String> {
     let bytes = log_bytes(command);
     if bytes <= COMMAND_BYTES_MAX {

@@ -60,7 +60,7 @@ impl MessageCounts {
         self.received.get()
     }
 
-    /// Returns the number of calls processed.
+    /// Returns the number of the principal's calls that the master has processed.
     pub fn processed(&self) -> u64 {
         self.processed.get()
     }

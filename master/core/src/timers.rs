@@ -21,7 +21,7 @@ pub(crate) enum Timer {
     Recovery,
     /// The rate limit allows the next queued agent to be marked unreachable.
     Removal,
-    /// The lists of unreachable and gone agents are to be pruned.
+    /// The next pruning of the registry's lists of unreachable and gone agents is due.
     RegistryGc,
     /// The offer timeout expired.
     OfferTimeout(OfferId),

@@ -18,9 +18,10 @@ pub(crate) struct AgentKeys {
 }
 
 impl AgentKeys {
-    /// Adds a new key to a registration response. The key is in use until the returned guard is dropped.
+    /// Generates a new token signing key for the agent, and puts it into the `Registered` message. The master signs
+    /// tokens for that agent with the key until the returned guard is dropped.
     pub(crate) fn share(&self, registered: &mut Registered) -> Option<SharedKey> {
-        // Each UUID has 122 random bits.
+        // Use two random UUIDs as the secret. Each has 122 random bits.
         let secret = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
         let agent_id = registered.agent_id.clone();
         let key = AgentKey::new(agent_id.as_str(), &secret)?;

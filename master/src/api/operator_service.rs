@@ -51,7 +51,7 @@ impl Message for Encoded {
         _: &mut impl Buf,
         _: DecodeContext,
     ) -> Result<(), prost::DecodeError> {
-        // This message is only sent, never decoded.
+        // Ignore the field: `Encoded` is only sent, never decoded.
         Ok(())
     }
 
@@ -175,9 +175,9 @@ impl ServerStreamingService<Call> for List {
             let make =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.make(make).await.map_err(failed)?;
-            // The response stays in memory until the caller has read it, so count it against the memory budget. Count
-            // only the parts that are not shared with the cache; callers with restricted permissions get their own
-            // copy.
+            // The response stays in memory until the client has read it, so count it against the memory budget. Count
+            // only the chunks that were encoded for this response alone, not those shared with the view's cache. A
+            // client with restricted permissions needs such chunks, because its response is filtered.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {

@@ -8,7 +8,8 @@ use mezzo_proto::v1::offer::operation::{self, Type as OperationType};
 
 use super::operator::CallError;
 
-/// Returns whether the call is an operation, which gets 202 because the agent applies it later.
+/// Returns whether the call is a resource operation, such as RESERVE_RESOURCES. Such a call gets HTTP 202, because the
+/// agent applies it later.
 pub(super) fn is_operation(call: &Call) -> bool {
     matches!(
         call.r#type(),

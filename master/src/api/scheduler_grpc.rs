@@ -22,9 +22,10 @@ use crate::leader::handle::{Gone, PendingRequest, Subscription};
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
 /// reading calls from that client.
 const CALLS_MAX: usize = 256;
-/// Memory limit for one client's calls in progress, in KiB. At the limit, reading from that client pauses. The limit is
-/// small enough that hundreds of clients fit into the global request budget, so no call has to be rejected. A call
-/// above the limit runs while the client has no other call in progress.
+/// Memory limit for one client's calls in progress, in KiB. At the limit, the master pauses reading from that client.
+/// The limit is small enough that hundreds of clients fit into the global request budget, so no call has to be
+/// rejected. A single call that is larger than the limit waits until the client's other calls have finished, and then
+/// runs alone.
 const CALLS_KIB: u32 = 2048;
 /// Maximum length of the message in a call's result. Errors can repeat fields of the call, and a client can leave
 /// [`CALLS_MAX`] results unread.

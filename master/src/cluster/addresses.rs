@@ -162,8 +162,8 @@ impl Masters {
         known.records.insert(*node_id, master);
     }
 
-    /// Forgets a master's record. The connection stays until raft has removed that master, so that it learns of
-    /// its removal.
+    /// Forgets another master's record. The connection to that master stays open until raft has removed it from the
+    /// group, so that it still receives the news of its removal.
     fn forget(&self, node_id: u64) {
         self.known().records.remove(&node_id);
     }

@@ -10,8 +10,8 @@ use tokio::sync::{Notify, oneshot, watch};
 /// First token for membership and leadership requests. A token is the number by which the replicated log reports the
 /// outcome of a request. Appends and reads use lower tokens, so the two ranges never collide.
 const FIRST: u64 = 1 << 63;
-/// Maximum number of requests that are tracked for a possible rejection by raft. At the limit all of them are
-/// forgotten. That is safe, because only one request is in progress at a time and the earlier requests are obsolete.
+/// Maximum number of requests that wait to hear whether raft rejected them. When the limit is reached, all of them are
+/// forgotten. That is safe, because only one request is in progress at a time, so the earlier requests are obsolete.
 const WAITING_MAX: usize = 64;
 
 /// Sends requests to the raft group. Clones are cheap and share their state.
@@ -53,7 +53,7 @@ impl MembershipRequests {
         self.shared.log.transfer_leader(token, node_id).map(|()| refused)
     }
 
-    /// Starts an election.
+    /// Starts a raft election in which this master is the candidate.
     pub(crate) fn campaign(&self) -> Result<(), ProposeError> {
         self.shared.log.campaign()
     }

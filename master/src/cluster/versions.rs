@@ -10,7 +10,8 @@ use crate::leader::handle::Handle;
 /// Retry interval after the core has refused to record the versions, which happens only when the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Forwards the announced master records whenever they change, until this master loses the leadership.
+/// Passes the release and registry format version that each master announces to the leader's core, again after every
+/// change. Runs until this master loses the leadership.
 pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
     let mut hearing = masters.hearing();
     loop {

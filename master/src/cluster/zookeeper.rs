@@ -14,21 +14,23 @@ use tokio::task::JoinHandle;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::Election;
 
-/// Election timing. Raft gives up on an unresponsive leader after one to two seconds.
+/// Timeouts for `--election=zookeeper`. They are based on raft's election timeout, which is one to two seconds.
 const ELECTION: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(4), settle: Duration::from_secs(1) };
 
 /// This master's registration in ZooKeeper.
 #[derive(Debug)]
 pub(crate) enum ZooKeeperRegistration {
-    /// Raft elects the leader, whose znode is then moved to the front.
+    /// `--election=raft`: raft elects the leader by itself. ZooKeeper only publishes the result: the leader's znode is
+    /// made the first in sequence order, where Mesos tools look for the leader.
     Announced(Announcer),
-    /// The master with the first znode campaigns. The znode exists until `end` is dropped.
+    /// `--election=zookeeper`: the master whose znode has the lowest sequence number starts a raft election. This
+    /// master's znode exists until `end` is dropped.
     Competing { end: oneshot::Sender<()>, competing: JoinHandle<()> },
 }
 
 impl ZooKeeperRegistration {
-    /// Starts the registration. Requires a Tokio runtime.
+    /// Starts to register this master in ZooKeeper, in the background. Requires a Tokio runtime.
     pub(crate) fn start(
         election: Election,
         url: ZooKeeperUrl,

@@ -207,8 +207,8 @@ impl Closed {
             .map(|(service, _)| service);
         let (name, is_closed) = match service {
             Some("mezzo.replicated_log.v1.ReplicatedLog") if self.masters => return Realm::Peers,
-            // Masters need not authenticate here. The `local_callers` module still checks their requests, as in a
-            // cluster without authentication.
+            // Authentication of masters is disabled, so the raft service needs no credentials. The `local_callers`
+            // module still restricts which local users may call it.
             Some("mezzo.replicated_log.v1.ReplicatedLog") => return Realm::Open,
             Some("mezzo.internal.v1.AgentLink") => ("mezzo-master-agent", self.agents),
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),

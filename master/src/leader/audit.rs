@@ -13,7 +13,7 @@ use prost::Message as _;
 /// Writes the audit log of frameworks' actions by observing the core's inputs and effects.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
-    /// Subscriptions that have no response yet.
+    /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, Audited>,
 }
 

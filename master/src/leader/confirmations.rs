@@ -28,8 +28,8 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// The log position of the last change that was in the view when this confirmation round began. The round's readers
-    /// wait until that position is committed.
+    /// The last log position whose changes the view showed when this group of readers was formed. The readers may have
+    /// seen those changes, so they wait until that position is committed.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,

@@ -20,7 +20,7 @@ use crate::leader::handle::Message;
 enum Caller {
     /// All connections that authenticated with this principal.
     Principal(Arc<str>),
-    /// A framework that did not authenticate.
+    /// A framework that did not authenticate, identified by its event stream.
     Framework(StreamId),
     Others,
 }

@@ -35,7 +35,8 @@ pub(crate) struct SharedState {
     pub(crate) node: NodeIdentity,
     /// Start time of this process, in seconds since 1970.
     pub(crate) start_time: f64,
-    /// Source of stale reads while this master is a follower.
+    /// Publishes the follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does
+    /// not lead.
     pub(crate) copy: watch::Sender<Readers>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,

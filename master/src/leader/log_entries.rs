@@ -26,7 +26,8 @@ const FRAME_BYTES: usize = 16;
 /// command.
 const _: () = assert!(COMMAND_BYTES_MAX + 2 * FRAME_BYTES <= MAX_PAYLOAD_BYTES);
 
-/// Limits on the number and size of waiting commands, at which the loop stops taking input.
+/// Limits on the number and total size of the commands that wait to be appended to the log. At either limit, the leader
+/// loop stops taking input.
 const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 32 << 20;
 
@@ -44,7 +45,8 @@ pub(crate) struct TooLarge {
 struct Waiting {
     command: Command,
     bytes: usize,
-    /// Once this command is appended, all commands up to this position are in the log.
+    /// Position (sequence number) of the last command of the core that is completely in the log once this command is
+    /// appended. If a large command was split, only its last part has that command's own position.
     completes: Position,
 }
 
@@ -64,16 +66,17 @@ impl Entries {
         self.waiting.is_empty()
     }
 
-    /// Returns whether more input may be taken. While the log is behind, callers wait.
+    /// Returns whether the leader loop may take more input. Returns false while too many commands wait to be appended
+    /// to the log.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX && self.bytes < WAITING_BYTES_MAX
     }
 
-    /// Adds the command at this position.
+    /// Queues a command for the log. `position` is its sequence number among the core's commands.
     ///
     /// # Errors
-    /// One of its records is too large. An empty command then fills the position, so that later positions stay
-    /// valid.
+    /// The command contains a record that is too large for the log. An empty command is queued in its place, so that
+    /// the positions of later commands stay valid.
     pub(crate) fn push(&mut self, position: Position, command: Command) -> Result<(), TooLarge> {
         let bytes = command.encoded_len();
         if bytes <= COMMAND_BYTES_MAX {
@@ -113,7 +116,7 @@ impl Entries {
         let mut bytes = 0;
         let mut completes = None;
         let mut commands = Vec::with_capacity(self.waiting.len());
-        // Index and size of the last record of each agent.
+        // For each agent: the index in `commands` and the size of the latest command that writes the agent's record.
         let mut agents = HashMap::<String, (usize, usize)>::new();
         while let Some(next) = self.waiting.front() {
             let agent = agent_put(&next.command);
@@ -185,7 +188,8 @@ fn cut(command: Command) -> Option<Vec<Command>> {
     Some(parts.into_iter().map(|kind| Command { command: Some(kind) }).collect())
 }
 
-/// Distributes elements, in order, over lists that fit into a command each.
+/// Splits `elements` into consecutive lists, each small enough for one command. Returns `None` if a single element is
+/// too large.
 fn chunks<E>(elements: Vec<E>, length: impl Fn(&E) -> usize) -> Option<Vec<Vec<E>>> {
     let mut chunks = Vec::new();
     let mut chunk = Vec::new();

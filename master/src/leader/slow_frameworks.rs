@@ -28,7 +28,7 @@ fn may_be_dropped(event: &Event) -> bool {
 /// send such events repeatedly.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 
-/// Length to which the message of an oversized status is truncated.
+/// Length to which `TaskStatus.message` is truncated if the status update is too large to send.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Makes an event small enough for all clients. Returns its encoded length, or `None` if it cannot be sent.

@@ -72,7 +72,8 @@ fn disconnects_frameworks_with_largest_backlog_first() {
     }
     assert!(leader.streams.contains_key(&modest));
     let waiting = leader.streams.values().map(|events| events.waiting().bytes).sum::<usize>();
-    // The total is checked only after every 16 MiB of events, so it can exceed the limit of 256 MiB by that much.
+    // The total size of the queued events is checked only after every 16 MiB, so it can exceed the limit of 256 MiB by
+    // that much.
     assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
     let told = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();

@@ -19,7 +19,8 @@ const NEVER: [&str; 8] = [
     // Mezzo has no such message: agents report their resources when they register, and report later changes as results
     // of operations.
     "master/messages_update_slave",
-    // A new agent at the same address does not remove the old agent, which times out instead.
+    // Mesos removes an agent when a new agent registers from the same address. Mezzo lets the old agent time out
+    // instead.
     "master/slave_removals/reason_registered",
     // These three counters are always 0 in Mesos too, because Mesos now marks agents unreachable instead of shutting
     // them down.

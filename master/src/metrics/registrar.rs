@@ -98,7 +98,7 @@ impl Size {
         match found {
             Ok(bytes) => state.bytes = Some(bytes),
             Err(error) => {
-                // Omit the metric instead of reporting an old value.
+                // The measurement failed, so omit the registry size from the metrics instead of reporting an old value.
                 state.bytes = None;
                 tracing::warn!(error = %mezzo_telemetry::chain(&error), "could not read the registry's size");
             }

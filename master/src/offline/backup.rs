@@ -65,7 +65,8 @@ pub struct BackupHeader {
     /// File format version.
     mezzo_backup: u32,
     pub cluster_id: String,
-    /// Index of the last log entry that the backup includes. `term` is a term that the master had seen.
+    /// Index of the last log entry that the backup includes. The next field, `term`, is a raft term that the master had
+    /// reached by the time of the backup.
     pub index: u64,
     pub term: u64,
     pub made_unix_s: i64,

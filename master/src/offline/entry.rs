@@ -6,7 +6,7 @@ use mezzo_replicated_log::{Content, Kept, MembershipChange};
 use prost::Message;
 use serde::Serialize;
 
-/// Maximum number of ids shown per command; the rest are counted.
+/// Maximum number of ids that `mezzo log inspect` shows per command. For the remaining ids, it shows only their number.
 const IDS_MAX: usize = 8;
 
 /// A log entry as `mezzo log inspect` shows it.

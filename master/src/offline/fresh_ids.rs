@@ -31,7 +31,7 @@ impl FreshIds {
         self.unix_s.max(known + SKIPPED)
     }
 
-    /// Advances the counters beyond every id that may have been used.
+    /// Advances the counters for agent, framework and master ids beyond every id that the cluster may have issued.
     pub(crate) fn skip(self, counters: &mut Counters) {
         for next in [&mut counters.next_agent, &mut counters.next_framework] {
             *next = (self.unix_s * 1000).max(*next + SKIPPED);
@@ -57,7 +57,7 @@ mod tests {
         assert!(first.0 >= 1_800_000_000 && first.1 >= 1_800_000_000_000);
         assert_eq!((second.0 - first.0, second.1 - first.1), (60, 60_000));
         assert_eq!((first.1, first.3), (first.2, 10));
-        // Terms increase even if the clock went back.
+        // The new term is higher than the known term even if the clock is far in the past.
         assert!(at(0).term(5_000) > 5_000);
     }
 }

@@ -7,7 +7,7 @@ use mezzo_replicated_log::Inspection;
 use mezzo_store::Records;
 use prost::Message;
 
-/// Node id of a single master whose store does not record its id.
+/// Node id to assume if the store does not record one. The first master of a cluster has this id.
 const FIRST: u64 = 1;
 
 /// A stopped master and its peers.
@@ -101,7 +101,7 @@ mod tests {
         assert_eq!(group.others, [(1, Some("a:1".to_owned())), (3, None)]);
         let remedy = group.remedy(Path::new("/w"));
         assert!(remedy.contains("`mezzo master join a:1 --work-dir /w`"), "{remedy}");
-        // Without a raft configuration, the registry is used.
+        // If the log has no raft configuration, the list of masters is taken from the registry.
         let log = Inspection { voters: Vec::new(), ..log };
         assert_eq!(StoredMembership::of(&log, &masters).others.len(), 2);
         let log = Inspection { voters: vec![2], ..log };

@@ -93,8 +93,9 @@ pub(crate) struct Replica {
     membership: MembershipRequests,
     /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// True if this master stepped down because the log dropped one of its entries, although raft still considers it
-    /// the leader. If raft does not report the loss of the leadership in time, following fails with `Stranded`.
+    /// True if this master stopped leading because the log dropped one of its entries, while raft still considers it
+    /// the leader. `follow` then expects raft to report the loss of the leadership soon, and fails with `Stranded`
+    /// otherwise.
     stranded: bool,
 }
 
@@ -114,9 +115,9 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn confirm(&self, token: u64) -> anyhow::Result<bool> {
-        // The only voter of a group is always its leader and needs no confirmation. Do not test for an empty
-        // `Status::peers` instead: that list is also empty on a deposed leader, possibly before the leader loop has
-        // learned that it was deposed.
+        // If this master is the only voter, no other master can be the leader, so no confirmation is needed. An empty
+        // `Status::peers` would not prove that: the list is also empty on a master that has just lost the leadership,
+        // possibly before the leader loop knows it.
         if self.log.status().voters == [self.node_id] {
             return Ok(false);
         }
@@ -342,7 +343,8 @@ impl Replica {
                 }
                 Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
                 Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
-                // Only followers receive snapshots, so the leadership is lost.
+                // The log is installing a snapshot from another master. Only followers do that, so this master is no
+                // longer the leader.
                 Some(LogEvent::Restoring { hold }) => {
                     hold.release();
                     return Ok(self);
@@ -357,7 +359,7 @@ impl Replica {
             if let Some(notice) = notice
                 && notices.send(notice).await.is_err()
             {
-                // The loop has ended, at shutdown or because the master steps down.
+                // The leader loop has ended, because the master is shutting down or giving up the leadership.
                 return Ok(self);
             }
         }
@@ -385,7 +387,8 @@ impl Replica {
     }
 }
 
-/// Returns the commands that add the cluster id and the masters' addresses, where `registry` lacks them.
+/// Returns the commands with which a new leader records the cluster id and the masters' addresses. Values that
+/// `registry` already has are not written again.
 fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     let mut kinds = Vec::new();
     let mut counters = registry.counters.clone();

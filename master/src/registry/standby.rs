@@ -50,7 +50,7 @@ impl Standby {
         self.show();
     }
 
-    /// Returns the source of stale reads.
+    /// Returns a handle that serves stale reads (`?stale`) from this follower's copy of the cluster state.
     pub(crate) fn readers(&self) -> Readers {
         Readers::new(self.view.clone(), Handle::new().0)
     }

@@ -170,8 +170,9 @@ impl RegistryStore {
         Ok((registry, applied))
     }
 
-    /// Records the registry's format in the store's format marker, and fails if this master does not support that
-    /// format. The marker must be set here, because neither installing a snapshot nor repairing a store sets it.
+    /// Copies the registry's format version into the store's format marker, which keeps older masters from opening the
+    /// store. Fails if this master does not support that version. The marker must be set here, because neither
+    /// installing a snapshot nor repairing a store sets it.
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {

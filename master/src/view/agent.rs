@@ -236,7 +236,8 @@ impl Entry for Arc<AgentEntry> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         match self.facts.state {
             AgentState::Active | AgentState::Disconnected => {
-                // Protobuf fields may come in any order, so append the volatile fields to the cached encoding.
+                // Start with the cached encoding of the fields that rarely change. The other fields can be appended,
+                // because protobuf fields may come in any order.
                 let facts = &self.facts;
                 let encoded = facts.encoded.get_or_init(|| facts.to_proto().encode_to_vec().into());
                 scratch.extend_from_slice(encoded);

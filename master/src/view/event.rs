@@ -52,7 +52,8 @@ impl EventCell {
         EventCell { event_data, protobuf: OnceLock::new(), json: OnceLock::new() }
     }
 
-    /// Returns the unfiltered record.
+    /// Returns the event as a RecordIO record, for subscribers that may see everything. The record is encoded on first
+    /// use.
     pub(super) fn record(&self, encoding: Encoding) -> &Bytes {
         match encoding {
             Encoding::Protobuf => {
@@ -62,7 +63,8 @@ impl EventCell {
         }
     }
 
-    /// Returns the record for a restricted viewer, or `None` if the whole event is hidden.
+    /// Returns the event as a RecordIO record with only the parts that `viewer` may see, or `None` if `viewer` may not
+    /// see the event at all.
     pub(super) fn record_for(&self, viewer: &Viewer, encoding: Encoding) -> Option<Bytes> {
         let is_seen = match &self.event_data {
             EventData::AgentAdded(agent) => {
@@ -128,7 +130,7 @@ pub(super) fn record(event: &Event, encoding: Encoding) -> Bytes {
     }
 }
 
-/// Returns a HEARTBEAT record.
+/// Returns a HEARTBEAT event as a RecordIO record.
 pub(crate) fn heartbeat(encoding: Encoding) -> Bytes {
     record(&Event { r#type: Some(Type::Heartbeat as i32), ..Event::default() }, encoding)
 }

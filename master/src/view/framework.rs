@@ -65,7 +65,8 @@ pub(crate) struct FrameworkFigures {
     pub(crate) subscribed: bool,
     /// Resources that the framework holds in tasks, executors and offers.
     pub(crate) held: Quantities,
-    /// Task counts, indexed by state. Only non-terminal states are meaningful.
+    /// Number of tasks in each state, indexed by the enum value of `TaskState`. Use only the non-terminal states: the
+    /// counts for terminal states cover only the completed tasks that are still in the history.
     pub(crate) tasks: [u64; 14],
 }
 
@@ -105,7 +106,8 @@ impl FrameworkEntry {
         }
     }
 
-    /// Removes and returns the oldest completed tasks, until at most half of the bytes remain.
+    /// Removes and returns the framework's oldest completed tasks, until the total size of its completed tasks has at
+    /// least halved.
     pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
         let mut ended: Vec<TaskEntry> = self.completed.iter().cloned().collect();
         let oldest = self.next_completed.min(ended.len());
@@ -157,7 +159,7 @@ impl FrameworkEntry {
         state_counts(object, &self.counts);
     }
 
-    /// Writes the `/state` fields that precede the lists.
+    /// Writes the framework's fields for `/state` that precede its lists of tasks, offers and executors.
     pub(super) fn details(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("user", &info.user);
@@ -183,7 +185,7 @@ impl FrameworkEntry {
         }
     }
 
-    /// Writes the `/state` fields that follow the lists.
+    /// Writes the framework's fields for `/state` that follow its lists of tasks, offers and executors.
     pub(super) fn ending(&self, object: &mut Object<'_>) {
         if let Some(labels) = &self.facts.info.labels {
             object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));

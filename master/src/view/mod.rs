@@ -158,7 +158,8 @@ impl View {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Changes do not panic, and even an interrupted change would leave the lists usable.
+        // Ignore lock poisoning. The code that changes the view does not panic, and even a half-applied change would
+        // leave the view readable.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

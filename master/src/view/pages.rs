@@ -12,7 +12,8 @@ use super::scan::put_head;
 /// Number of entries per page. A page is small enough to encode again cheaply after a change, and large enough to be
 /// worth its own write to the socket.
 const PAGE: usize = 64;
-/// Number of pages per inner node of the two-level tree.
+/// Number of pages per group. A list stores its pages in groups, so that cloning the list copies only one pointer per
+/// group.
 const NODE: usize = 64;
 
 /// Output format of an entry.
@@ -20,7 +21,7 @@ const NODE: usize = 64;
 pub(crate) enum Form {
     /// The v1 protobuf encoding, as fields of the enclosing message.
     Protobuf,
-    /// The v1 JSON encoding, as array elements.
+    /// The JSON encoding of the v1 API. The entries are the elements of an array.
     Json,
     /// JSON of `/state`.
     Legacy,
@@ -93,7 +94,7 @@ fn encode<T: Entry>(entries: &[T], form: Form, number: u32) -> Bytes {
             entry.json(form, &mut out);
         }
     }
-    // The buffer is cached, so release its spare capacity.
+    // The buffer stays in the page's cache for a long time, so release its spare capacity.
     out.shrink_to_fit();
     out.into()
 }

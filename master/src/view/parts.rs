@@ -51,7 +51,7 @@ impl Parts {
         Answer { parts: self.parts, bytes: self.bytes }
     }
 
-    // The following methods write protobuf.
+    // The following methods append protobuf-encoded data to the response.
 
     /// Appends all entries as the repeated field `number`.
     pub(super) fn fields<T: Entry>(&mut self, number: u32, pages: &Pages<T>) {
@@ -73,7 +73,7 @@ impl Parts {
         }
     }
 
-    // The following methods write JSON.
+    // The following methods append JSON text to the response.
 
     pub(super) fn literal(&mut self, text: &str) {
         self.tail.extend_from_slice(text.as_bytes());

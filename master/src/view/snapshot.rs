@@ -19,10 +19,10 @@ use super::task::TaskEntry;
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Target size of one chunk of a streamed list.
+/// Size in bytes at which a list is split into another `Response` message when it is streamed over gRPC.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// An immutable snapshot. Taking it copies only pointers.
+/// An immutable snapshot of the cluster state, from which read responses are built. Taking it copies only pointers.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
@@ -34,7 +34,7 @@ pub(crate) struct Snapshot {
     pub(super) roles: Roles,
     /// The caller by whose permissions this snapshot was filtered; `None` if the snapshot is unfiltered.
     pub(super) viewer: Option<Viewer>,
-    /// Sequence number of the last event that the snapshot includes.
+    /// Sequence number of the last operator API event whose change the snapshot includes.
     pub(super) last_event: u64,
     pub(super) asked: Arc<Asked>,
 }
@@ -129,10 +129,12 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// Splits a response into one or more `Response` messages, each with the next part of the list.
+    /// Builds the response to a read as one or more protobuf `Response` messages. A long list, such as the tasks, is
+    /// split over several messages of about `PIECE_BYTES` each.
     pub(crate) fn pieces(&self, read: Read) -> Vec<Answer> {
         if matches!(read, Read::State | Read::Roles) {
-            // Send these responses as one message: their lists are inside nested messages, which cannot be split.
+            // Send GET_STATE and GET_ROLES as a single message. Only a response that is a flat list of already encoded
+            // entries can be split.
             return vec![self.response(read, Encoding::Protobuf)];
         }
         let (number, _) = read.field();
@@ -144,7 +146,7 @@ impl Snapshot {
         };
         let mut pieces = Vec::new();
         let mut content = Answer::default();
-        // Each chunk consists of whole protobuf fields, so a message may end after any chunk.
+        // Each buffer in `parts` consists of whole protobuf fields, so the list can be split after any of them.
         for part in self.protobuf(read).parts {
             content.bytes += part.len();
             content.parts.push(part);
@@ -218,7 +220,8 @@ impl Snapshot {
                 parts.list("completed_tasks", Form::Json, self.shelves(|of| &of.completed));
             }
             Read::Agents => {
-                // The JSON omits Mezzo's extension fields. As in all messages, they appear only in protobuf.
+                // The JSON has no lists of unreachable and gone agents. They are Mezzo's extensions of the Mesos API,
+                // and such fields appear only in protobuf.
                 let Agents { registered, recovered, .. } = &self.agents;
                 parts.list("agents", Form::Json, [registered]);
                 parts.list("recovered_agents", Form::Json, [recovered]);

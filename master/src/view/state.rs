@@ -129,7 +129,7 @@ struct TaskIndex {
     at: usize,
     agent: AgentId,
     state: i32,
-    /// State in the task's last status.
+    /// The `TaskState` in the task's last status update, which can lag behind `state`.
     status: Option<i32>,
 }
 

@@ -36,7 +36,7 @@ impl Sum {
         }
     }
 
-    /// Subtracts resources that were added before; ignores resources that were not.
+    /// Subtracts resources from the sum. Resources that the sum does not contain are ignored.
     pub(super) fn subtract(&mut self, resources: &Resources) {
         let amounts = resources.filter(is_amount);
         if let Some(left) = self.amounts.checked_sub(&amounts) {

@@ -25,18 +25,21 @@ use crate::api::Encoding;
 /// interval, because a batch costs one socket write per subscriber, and a thousand writes take almost ten milliseconds.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
-/// Maximum number of events per batch. The task yields between batches.
+/// Maximum number of events that are published in one batch. The publishing Tokio task yields between batches.
 const BATCH_EVENTS: usize = 4096;
 /// A batch of up to this many events is sent as one HTTP chunk per event, because some clients expect one record per
 /// chunk. The events of a larger batch share a chunk: those clients could not keep up with that many events anyway.
 const SINGLE_EVENTS: usize = 8;
-/// Size of the event buffer for lagging subscribers. All subscribers share it.
+/// Size in bytes of the buffer that keeps published events for subscribers that have not read them yet. All subscribers
+/// share it.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
-/// Maximum number of buffered batches: about ten seconds in a busy cluster.
+/// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
+/// cluster.
 const KEPT_BATCHES: usize = 1024;
 /// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
-/// Largest initial state that is sent as a single HTTP chunk.
+/// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is sent as a single HTTP
+/// chunk.
 const ONE_PIECE: usize = 1024 * 1024;
 
 /// Reason why a subscription ended.
@@ -98,7 +101,7 @@ impl Batch {
         self.first + self.cells.len() as u64
     }
 
-    /// Returns all records, concatenated.
+    /// Returns the RecordIO records of all events in the batch, concatenated.
     fn joined(&self, encoding: Encoding) -> Bytes {
         let place = match encoding {
             Encoding::Protobuf => &self.protobuf,
@@ -144,7 +147,8 @@ impl Broadcaster {
         let mut kept = self.kept();
         kept.bytes += batch.bytes;
         kept.batches.push_back(Arc::new(batch));
-        // Always keep the newest batch, even if it exceeds the limit.
+        // Drop the oldest batches until the buffer is within its limits. Always keep the newest batch, even if it alone
+        // exceeds them.
         while kept.batches.len() > 1
             && (kept.bytes > KEPT_BYTES || kept.batches.len() > KEPT_BATCHES)
         {
@@ -187,7 +191,7 @@ impl View {
         };
         let mut first = end - cells.len() as u64;
         for cells in cells.chunks(BATCH_EVENTS) {
-            // Measure the batch by its protobuf encoding.
+            // The batch's size counts against `KEPT_BYTES`. Use the length of its protobuf encoding as that size.
             let bytes = cells.iter().map(|cell| cell.record(Encoding::Protobuf).len()).sum();
             let batch = Batch {
                 first,
@@ -209,7 +213,8 @@ impl View {
         }
     }
 
-    /// Closes all streams, after a change of the ACLs.
+    /// Closes the event streams of all subscribers. Called when the ACLs change, because each stream is filtered by the
+    /// permissions that its subscriber had when it subscribed.
     pub(crate) fn cut_off_listeners(&self) {
         self.hub.listeners().iter().for_each(|listener| listener.cut.notify_one());
     }
@@ -279,7 +284,7 @@ pub(crate) struct Watch {
     encoding: Encoding,
     snapshot: Option<Snapshot>,
     viewer: Option<Viewer>,
-    /// Sequence number of the next event.
+    /// Sequence number of the next event to send to this subscriber.
     next: u64,
     newest: watch::Receiver<u64>,
     beats: Interval,
@@ -305,7 +310,8 @@ impl Watch {
         }
     }
 
-    /// Waits for the next records. Send each element as one chunk.
+    /// Waits for the next events, and returns them as RecordIO records. The caller should send each element of the
+    /// result as one HTTP chunk.
     ///
     /// # Errors
     /// Returns the reason why the subscription ended.

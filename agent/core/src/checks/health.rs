@@ -39,8 +39,9 @@ impl Health {
     ) -> Health {
         let grace = check.grace_period_seconds();
         Health {
-            // After a restart, treat any reported health as "has passed": a task that was reported unhealthy is past
-            // its grace period anyway. `failures` is at least 1 for such a task, so that its next success is reported.
+            // `reported` is the health that was reported before the agent restarted. If it is set, failures count at
+            // once: the task either has passed a check, or was reported unhealthy and so is past its grace period. An
+            // unhealthy task starts with at least one failure, so that its next success is reported as a change.
             passed: reported.is_some(),
             failures: if reported == Some(false) { failures.max(1) } else { 0 },
             limit: check.consecutive_failures().max(1),

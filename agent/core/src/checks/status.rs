@@ -17,7 +17,8 @@ pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo>
     Some(status)
 }
 
-/// Returns the status for an outcome; the result is empty if the check failed. Returns `None` if the check could not run.
+/// Converts the outcome of a check to a `CheckStatusInfo`. If the check ran but produced no exit code or other result,
+/// only the check's type is filled in. Returns `None` if the agent could not run the check.
 pub(crate) fn status_of(
     check: &v1::CheckInfo,
     outcome: &CheckOutcome,

@@ -21,7 +21,8 @@ impl Orphans {
         output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
     }
 
-    /// Forgets a destroyed orphan. Also emits the deletion of its record, which makes the containerizer drop its state.
+    /// Forgets an orphan (a container without a valid checkpoint record) after it was destroyed. Also emits
+    /// `DeleteContainer`, because that change makes the containerizer drop its own state of the container.
     pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
         self.0.remove(id);
         output.persist(vec![Change::DeleteContainer(id.clone())]);

@@ -181,7 +181,8 @@ impl Containers {
 }
 
 impl Owner {
-    /// Returns the container of the live task or executor with this key. Ids can be reused while an old container still exists.
+    /// Returns the container that this task or executor uses now, or `None` if it has ended. A framework can reuse an
+    /// id, so an older container with the same owner may still exist.
     pub(super) fn current_container<'a>(
         &self,
         tasks: &'a Tasks,

@@ -44,7 +44,7 @@ impl DrainState {
         self.resume(now, config, output);
     }
 
-    /// Continues a drain that is checkpointed already.
+    /// Activates a drain in memory and in the API's view. The caller must make sure that the drain is checkpointed.
     pub(super) fn resume(&mut self, now: Now, config: v1::DrainConfig, output: &mut Output) {
         let since_unix_ns = self.active.map_or(now.unix_ns, |drain| drain.since_unix_ns);
         self.active = Some(ActiveDrain { config, since_unix_ns });

@@ -71,7 +71,8 @@ impl Core {
                         "SUBSCRIBE is only valid as the first call of a stream".to_owned();
                     return self.answer(request, Err(ExecutorRefusal::BadRequest(refusal)));
                 };
-                // The answer must precede the first event.
+                // Answer the call before subscribing the executor, because the answer must precede the first event on
+                // the stream.
                 self.answer(request, Ok(ExecutorAnswer::Subscribed));
                 let subscribe = call.subscribe.unwrap_or_default();
                 self.subscribe_executor(now, &key, stream, subscribe);
@@ -90,7 +91,8 @@ impl Core {
         }
     }
 
-    /// Identifies the calling executor. Returns `None` for HEARTBEAT, which may carry any ids.
+    /// Returns the key of the executor that made the call. Returns `None` for HEARTBEAT, whose framework id and
+    /// executor id are not checked.
     fn caller(
         &self,
         call: &Call,

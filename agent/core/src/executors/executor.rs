@@ -55,7 +55,7 @@ pub(crate) struct Executor {
     /// Sum of the resources of the executor and its tasks. Adding them up for each launch would take quadratic time.
     resources: Resources,
     queue: Queue,
-    /// The executor has been sent a task.
+    /// True once the agent has sent at least one task to the executor.
     used: bool,
     /// The agent's reason for destroying the container.
     failure: Option<Failure>,
@@ -67,7 +67,7 @@ impl Executor {
         let mut own = info.resources.clone();
         allocate(&mut own, &role);
         Executor {
-            // The resources were validated at the launch.
+            // Parsing cannot fail, because the resources were validated when the executor was launched.
             resources: Resources::from_proto(&own).unwrap_or_default(),
             info_bytes: memory_of(&*info),
             info,

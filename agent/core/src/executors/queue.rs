@@ -59,8 +59,8 @@ impl Queue {
         self.requested += 1;
     }
 
-    /// Starts the requested resize and returns its sequence number. Requests that arrive during a resize are merged
-    /// into the next resize.
+    /// Starts the requested resize of the container and returns its sequence number. Returns `None` if a resize is in
+    /// progress or none was requested. Requests that arrive during a resize are merged into the next resize.
     pub(super) fn begin_resize(&mut self) -> Option<u64> {
         if self.resizing || self.confirmed >= self.requested {
             return None;

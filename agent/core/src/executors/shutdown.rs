@@ -11,7 +11,8 @@ use crate::core::Core;
 use crate::tasks::{Failure, KillCause, Task, TaskKey};
 
 impl Core {
-    /// Asks an executor to kill a task. The agent ends a queued task itself.
+    /// Asks an executor to kill a task. If the task has not been delivered to the executor yet, the agent ends the task
+    /// itself.
     pub(crate) fn kill_in_executor(
         &mut self,
         now: Now,

@@ -55,7 +55,8 @@ impl Core {
         Ok(())
     }
 
-    /// Returns the status to keep. If the backlog is full, a terminal status is shortened and any other status is refused.
+    /// Checks a status against the memory limit for the framework's unacknowledged updates (its backlog), and returns
+    /// the status to store. If the status does not fit, a terminal status is shortened and any other status is refused.
     fn fit_into_backlog(
         &self,
         framework: &FrameworkId,
@@ -99,8 +100,9 @@ impl Core {
         }
     }
 
-    /// Handles the unacknowledged updates that an executor resends in SUBSCRIBE. Updates up to and including a task's
-    /// latest status are duplicates, even if the agent no longer remembers their uuids.
+    /// Handles the unacknowledged status updates that an executor resends in SUBSCRIBE. If the list contains a task's
+    /// latest status, the agent has already processed that update and the task's earlier updates. It only acknowledges
+    /// them, even if it no longer remembers their uuids.
     ///
     /// Returns `false` if updates are left over after [`REPLAYED_UPDATES_MAX`] acknowledgements.
     pub(super) fn replay_updates(
@@ -130,7 +132,7 @@ impl Core {
                     self.acknowledge_to_executor(key, &id, uuid);
                     acknowledged += 1;
                 }
-                // Mesos skips invalid updates here instead of refusing the call.
+                // Skip an invalid update instead of refusing the whole SUBSCRIBE call, as Mesos does.
                 _ if super::validation::update(&update.status, &key.1).is_err() => {
                     self.statistics.updates_invalid += 1;
                 }

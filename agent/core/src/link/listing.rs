@@ -18,8 +18,8 @@ use self::size::Size;
 /// Maximum size of a registration's lists at [`Detail::Brief`]. At [`Detail::Minimal`] the lists always fit, because
 /// the number of tasks is limited.
 const BRIEF_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of bytes that full descriptions may add to the lists. The master accepts 64 MiB, so this limit and
-/// `BRIEF_BYTES_MAX` leave 16 MiB for the agent's resources.
+/// Maximum number of bytes that full task and executor details may add to the lists in a `Register` message. The master
+/// accepts messages of 64 MiB, so this limit and `BRIEF_BYTES_MAX` leave 16 MiB for the agent's resources.
 const FULL_BYTES_MAX: usize = 16 << 20;
 
 /// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.
@@ -40,7 +40,8 @@ pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
     register
 }
 
-/// Returns the lists and their size. The size is `None` if the lists exceed `bytes_max` or the master would reject them.
+/// Builds a `Register` message that lists all `entries` at the level `detail`, and measures it. The size is `None` if
+/// the lists exceed `bytes_max` or the master would reject them.
 fn measured(entries: &[Entry<'_>], detail: Detail, bytes_max: usize) -> (Register, Option<Size>) {
     let mut register = Register::default();
     let ranges = entries.iter().map(|entry| entry.add_to(&mut register, detail)).sum();
@@ -63,8 +64,8 @@ impl<'a> Selection<'a> {
         Selection { entries, chosen, total }
     }
 
-    /// Gives as many entries as possible the level `detail` without exceeding `bytes_max` or the master's other limits.
-    /// The smallest entries go first.
+    /// Raises as many entries as possible to the level of detail `detail`, smallest entries first. The registration
+    /// stays within `bytes_max` and the master's other limits.
     fn raise(&mut self, detail: Detail, bytes_max: usize) {
         let candidate = |(at, entry)| Some((at, size_of_entry(entry, detail)?));
         let mut candidates: Vec<_> =

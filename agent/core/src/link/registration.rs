@@ -8,8 +8,8 @@ use crate::core::Core;
 use crate::input::LinkId;
 
 impl Core {
-    /// Sends `Register` if the link is new. Does nothing while volumes are being created, or while an agent without an
-    /// id is still destroying orphaned containers.
+    /// Sends `Register` unless it was already sent on this connection. Does nothing while volumes are being created, or
+    /// while an agent without an id is still destroying the containers of an earlier agent on this host.
     pub(crate) fn register_if_ready(&mut self) {
         // A new agent offers all resources of its host, so it registers only after the previous agent's containers are
         // destroyed.
@@ -83,7 +83,8 @@ impl Core {
         if stays {
             self.identity.confirm(&message, &mut self.output);
         }
-        // Stop draining. If the agent should still drain, the master resends the request after this message.
+        // A registration ends any drain. If the agent should still drain, the master sends `Drain` again right after
+        // this `Registered` message.
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;

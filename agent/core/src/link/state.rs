@@ -16,7 +16,8 @@ use crate::output::Output;
 /// partitioned, and a new connection may reach a working master.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum number of deferred messages. Creating a volume takes milliseconds; beyond this limit the agent reconnects.
+/// Maximum number of messages from the master that wait while a volume is being created. That normally takes
+/// milliseconds. Beyond this limit, the agent closes the connection and reconnects.
 const DEFERRED_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
@@ -35,10 +36,10 @@ struct Connection {
     term: Option<u64>,
     /// Longest silence before the master is considered dead.
     timeout: Duration,
-    /// Monotonic time of the latest message.
+    /// Monotonic time at which the latest message from the master arrived.
     last_message_ns: u64,
-    /// Monotonic time at which to check next whether the master has timed out. Incoming messages do not move this
-    /// deadline.
+    /// Monotonic time of the next check whether the master has been silent for too long. An incoming message updates
+    /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
     /// Messages from the master that wait until an earlier operation has created its volumes, oldest first.
     deferred: VecDeque<MasterToAgent>,
@@ -84,7 +85,8 @@ impl Link {
         }
     }
 
-    /// Returns the link on which to send `Register`, once per connection.
+    /// Marks `Register` as sent, and returns the connection to send it on. Returns `None` if there is no connection, or
+    /// if `Register` was already sent on it.
     pub(super) fn begin_registration(&mut self) -> Option<LinkId> {
         let connection = self.connection.as_mut().filter(|connection| !connection.register_sent)?;
         connection.register_sent = true;

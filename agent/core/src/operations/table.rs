@@ -55,11 +55,11 @@ struct Operation {
     latest: v1::OperationStatus,
 }
 
-/// An unacknowledged update.
+/// A status update of an operation that has not been acknowledged yet.
 #[derive(Clone, Debug)]
 struct Pending {
     update: Box<OperationUpdate>,
-    /// Position of the write that makes the update durable.
+    /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
     after: Position,
 }
 
@@ -82,7 +82,8 @@ impl Operations {
         &self.total
     }
 
-    /// Returns the total for a registration: empty if it equals the configured resources.
+    /// Returns the agent's total resources, including reservations and volumes, for the `Register` message. Returns an
+    /// empty list if they equal the configured resources.
     pub(crate) fn total_if_changed(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.configured).unwrap_or_default();
         if self.total == configured { Vec::new() } else { self.total.to_proto() }
@@ -215,7 +216,7 @@ impl Operations {
         self.updates.poll_timeout()
     }
 
-    /// Sends the updates that are due.
+    /// Sends the operation status updates to the master that are due for their first transmission or for a retry.
     pub(crate) fn forward(&mut self, link: Option<LinkId>, output: &mut Output) {
         while let Some(StreamEffect::Send { update, .. }) = self.updates.poll_effect() {
             let Some(link) = link else { continue };

@@ -10,7 +10,8 @@ use crate::core::Core;
 use crate::effect::Change;
 
 impl Core {
-    /// Handles the start of a live task's container, and checkpoints `changes` with it.
+    /// Handles the start of a command task's container. `changes` are written to the checkpoint in the same write as
+    /// the task's new state.
     pub(crate) fn command_started(
         &mut self,
         now: Now,
@@ -24,7 +25,8 @@ impl Core {
         let killed = task.is_being_killed();
         self.update_task(key, |task| task.start_command(now, pid));
         if killed {
-            // The container is already being destroyed, so the start is not reported.
+            // The task was killed during its launch, and its container is already being destroyed. Do not report
+            // TASK_RUNNING.
             self.persist_task(key, changes);
             return self.publish_task(key);
         }

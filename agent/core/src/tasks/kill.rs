@@ -62,7 +62,8 @@ impl Core {
         self.update_task(key, |task| task.begin_kill(now, grace, cause));
         let Some(task) = self.tasks.get(key) else { return };
         if !task.is_running() {
-            // There is no process to signal, so the launch is aborted.
+            // The command has not started, so there is no process to signal. Abort the launch by destroying the
+            // container.
             self.persist_task(key, Vec::new());
             self.publish_task(key);
             return self.destroy_task_container(key);
@@ -79,8 +80,8 @@ impl Core {
         self.send_sigterm(key);
     }
 
-    /// Kills a task whose framework was removed or whose agent is leaving. No client can see such a task or kill it
-    /// again, so its grace period is capped at the agent's default.
+    /// Kills a task whose framework was removed or whose agent is leaving. The grace period is capped at the agent's
+    /// default, because afterwards no client can see the task or shorten the grace period with another kill.
     pub(crate) fn kill_abandoned(&mut self, now: Now, key: &TaskKey) {
         let grace = self.kill_grace(key).min(self.config.kill_grace);
         self.kill_task(now, key, Some(grace), KillCause::Requested);

@@ -58,7 +58,8 @@ impl Core {
         let invalid_updates = self.updates.recover(now, &key, principal, record.updates, updates);
         let lost_description = record.summarized;
         self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
-        // Not every update rewrites the task record, so its latest status may be outdated.
+        // The latest status in the task record may be outdated, because the record is not rewritten for every update.
+        // Use the newest unacknowledged update instead.
         if let Some(last) = self.updates.pending(&key).last() {
             self.tasks.update(&key, &mut self.frameworks, |task| task.remember_status(last));
         }
@@ -67,7 +68,7 @@ impl Core {
         if let Some(executor) = task.executor_key(&key) {
             self.rejoin_executor(now, &executor, &key);
         } else if let Some(container) = task.container().cloned() {
-            // Add the container here too, because its own record may be lost.
+            // The container is normally known from its own checkpoint record. Add it here in case that record was lost.
             self.containers.add(container.clone(), Owner::Task(key.clone()));
             let found = observed.get(&container).cloned().unwrap_or(Observed::NotStarted);
             self.resume_command(now, &key, &container, found);
@@ -117,14 +118,14 @@ impl Core {
 
     fn resume_running(&mut self, now: Now, key: &TaskKey, id: &ContainerId, process: Process) {
         if self.containers.pid(id).is_none() {
-            // Replace the container's lost record.
+            // The container runs, but the checkpoint has no record of its process. Write the container's record again.
             self.containers.set_started(id, process);
             self.update_task(key, |task| task.place_in(id.clone(), Some(process.pid)));
             self.persist_container(id);
         }
         let Some(task) = self.tasks.get(key) else { return };
         if task.is_being_killed() {
-            // The agent may have stopped before it sent the signal.
+            // Send SIGTERM again, because the previous agent process may have stopped before it sent the signal.
             return self.send_sigterm(key);
         }
         let started_unix_ns = task.start_time_unix_ns();

@@ -52,8 +52,9 @@ impl TaskSpec {
         let Some(redacted) = info.without_secrets() else {
             return TaskSpec { info: Arc::new(info), raw, with_secrets: None, bytes };
         };
-        // Secrets are never checkpointed, so this task cannot be delivered after a restart. Its record therefore does
-        // not need the `data` either.
+        // The task has secrets, and secrets are never checkpointed. After an agent restart, the task could therefore
+        // not be delivered to its executor anyway. So also leave `data`, which only the executor reads, out of the
+        // checkpoint.
         let mut spec = Self::encode(without_data(&redacted).unwrap_or(redacted));
         spec.with_secrets = Some(TaskForExecutor { raw, info: Arc::new(info) });
         spec.bytes += bytes;
@@ -83,7 +84,7 @@ impl TaskSpec {
         self.with_secrets.is_none() && self.info.lacks_secrets()
     }
 
-    /// Returns the task as the framework sent it, and drops its data and secrets.
+    /// Returns the task as the framework sent it, including `data` and secrets. Then drops both from this `TaskSpec`.
     pub(super) fn take_original(&mut self) -> TaskForExecutor {
         let plain = || TaskForExecutor { raw: self.raw.clone(), info: self.info.clone() };
         let original = self.with_secrets.clone().unwrap_or_else(plain);
@@ -103,7 +104,7 @@ impl TaskSpec {
         *self = Self::encode(self.identification());
     }
 
-    /// Returns a description with only the ids and the user.
+    /// Returns a minimal `TaskInfo` that has only the task, agent and executor ids, and the user names.
     pub(crate) fn identification(&self) -> v1::TaskInfo {
         let user = |command: &v1::CommandInfo| v1::CommandInfo {
             user: command.user.clone(),
@@ -129,8 +130,8 @@ impl TaskSpec {
             .map_or_else(|| self.raw.clone(), |info| info.encode_to_vec().into())
     }
 
-    /// Returns the task's resources for the container's record. The resources of a large description are merged, so
-    /// that the record stays small.
+    /// Returns the task's resources for the container's checkpoint record. If the `TaskInfo` is large, resources of the
+    /// same kind are added up, so that the record stays small.
     pub(crate) fn resources_for_record(&self) -> Vec<v1::Resource> {
         if self.raw.len() > INLINE_BYTES_MAX {
             merged_resources(&self.info.resources)

@@ -62,7 +62,8 @@ impl Core {
             timestamp: Some(now.unix_secs_f64()),
             container_status: task
                 .and_then(|task| task.container_status(&self.config.ip, &self.containers)),
-            // A command task with a check always has a check status, even before the first result.
+            // If a command task has a `TaskInfo.check`, the statuses that the agent sends as its executor always carry
+            // a `check_status`. It is empty until the check has a result.
             check_status: task
                 .filter(|_| source == Source::Executor && executor.is_none())
                 .and_then(|task| task.info().check.as_ref())

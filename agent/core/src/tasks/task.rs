@@ -158,7 +158,8 @@ impl Task {
         self.pid = pid;
     }
 
-    /// Returns the task for its executor or its container, and drops its data and secrets.
+    /// Returns the full task, to be passed to its executor or its container. Then drops the agent's own copy of the
+    /// task's `data` and secrets.
     pub(crate) fn deliver(&mut self) -> TaskForExecutor {
         if let Some(assignment) = &mut self.assignment {
             assignment.delivered = true;

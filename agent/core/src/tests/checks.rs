@@ -1,4 +1,5 @@
-//! Health checks and general checks: their schedule, their updates and their consequences.
+//! Tests of health checks and general checks (`TaskInfo.check`): their schedule, their status updates and their
+//! consequences.
 
 use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, Observed, Probe};
 use mezzo_proto::v1;
@@ -123,7 +124,7 @@ fn check_runs_after_delay_and_then_at_intervals() {
     let limit = Some(std::time::Duration::from_secs(20));
     assert_eq!(check, Some((container.clone(), CheckKind::Health, probe, limit)));
     world.effects.clear();
-    // The next run waits for the result, however long that takes.
+    // No new check starts until the running check has a result, however long that takes.
     world.pass(100.0);
     assert_eq!(requested_checks(&mut world), []);
     found(&mut world, &container, CheckKind::Health, PASS);
@@ -195,7 +196,8 @@ fn consecutive_failures_kill_task() {
     assert_eq!(world.latest("t").message(), "Command terminated with signal Terminated");
 }
 
-/// The task's grace period applies, and TASK_KILLING carries no health.
+/// A task that is killed for being unhealthy gets the grace period of its kill policy. Its TASK_KILLING update has no
+/// `healthy` field.
 #[test]
 fn unhealthy_task_is_killed_gracefully() {
     let mut world = World::registered();
@@ -335,7 +337,7 @@ fn health_state_survives_restart() {
         transcript.contains("signal 15"),
         "the fourth failure in a row must kill the task: {transcript}"
     );
-    // The cause of the kill survives a restart too.
+    // After another restart, the agent still knows that it killed the task for being unhealthy.
     let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.exited(&container, 15);
@@ -370,7 +372,8 @@ fn slow_framework_eventually_gets_latest_result() {
     assert_eq!(world.latest("t").healthy, Some(false));
 }
 
-/// Health updates must not move the start time of the task.
+/// `max_completion_time` counts from the start of the command. Later TASK_RUNNING updates from health checks must not
+/// change that start time, even after an agent restart.
 #[test]
 fn completion_time_counts_from_the_start_also_after_a_restart() {
     let mut info = checked_task(Some(quick()), None);
@@ -441,7 +444,7 @@ proptest! {
             prop_assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
             world.pass(takes_s);
             if what == 0 {
-                // The result of this check is lost in the restart.
+                // Restart the agent while the check runs, so that its result is lost.
                 let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
                 world.restart(config(), &[(&container, alive)]);
                 world.register(super::LINK, super::TERM);

@@ -51,7 +51,8 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
     }
 }
 
-/// The master may repeat a launch whose rejection was lost.
+/// A launch is rejected because the disk is full. If the same task is launched again after space was freed, the earlier
+/// rejection still stands.
 #[test]
 fn repeated_launch_stays_rejected() {
     let mut world = World::registered();

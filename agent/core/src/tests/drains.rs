@@ -39,7 +39,8 @@ fn drain_kills_every_task_with_draining_reason() {
     }
 }
 
-/// Drains with the maximum grace period `longest`, and checks when the container is destroyed.
+/// Drains the agent, and checks that the task's container is destroyed after `expected` seconds. `own` is the grace
+/// period of the task's kill policy, and `longest` is the drain's maximum grace period.
 fn check_grace(own: Option<f64>, longest: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -119,7 +120,7 @@ fn drain_survives_restart_and_ends_at_registration() {
     assert!(world.records.drain.is_some());
     world.register(LinkId(2), TERM);
     assert_eq!(world.records.drain, None, "the master must repeat the drain");
-    // Kills in progress continue.
+    // The drain has ended, but the kill that it started continues.
     world.exited(&container, 15);
     assert_eq!(world.latest("t").reason(), Reason::AgentDraining);
 }

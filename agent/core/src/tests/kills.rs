@@ -40,7 +40,8 @@ fn capable_framework_gets_task_killing() {
     );
 }
 
-/// Kills at 0 s and again at 1 s, and checks when SIGKILL follows.
+/// Kills a task at 0 s and again at 1 s, and checks that SIGKILL follows at `expected` seconds. `own` is the grace
+/// period of the task's kill policy; `first` and `second` are the grace periods of the two kills.
 fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -51,7 +52,8 @@ fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expect
     world.kill("t", first.map(grace));
     world.pass(1.0);
     world.kill("t", second.map(grace));
-    // A timer in the past fires immediately.
+    // Advance the time in steps of 0.5 s until the container is destroyed. If the second kill moved the deadline into
+    // the past, the container is destroyed at once.
     let mut passed: f64 = 1.0;
     world.transcript();
     while world.transcript() != "destroy after 4" && world.transcript() != "destroy after 5" {
@@ -117,7 +119,7 @@ fn kill_of_ended_or_unknown_task_changes_no_state() {
     assert_eq!(world.transcript(), "");
     world.kill("other", None);
     assert_eq!(world.transcript(), "send other LOST (LOST) after 0");
-    // A partition-aware framework gets the precise state.
+    // A partition-aware framework gets TASK_DROPPED instead of TASK_LOST.
     world.run(&task("u"), framework(&[capability::Type::PartitionAware]));
     world.transcript();
     world.kill("other", None);
@@ -160,7 +162,8 @@ fn reports_framework_ended_after_its_last_task() {
         world.exited(container, 15);
     }
     assert!(world.transcript().contains("framework f ended"));
-    // The master may repeat the shutdown after a registration.
+    // The master may send `ShutdownFramework` again after the agent reregisters. The agent then repeats its report that
+    // the framework has ended.
     world.shutdown_framework();
     assert!(world.transcript().contains("framework f ended"));
 }

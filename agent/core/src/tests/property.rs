@@ -103,7 +103,8 @@ impl Scenario {
     }
 
     fn receive(&mut self, status: mezzo_proto::v1::TaskStatus) {
-        // Answers to kills of unknown tasks are not part of a task's update stream.
+        // Ignore the status with which the agent answers the kill of an unknown task. It is sent only once and is not
+        // one of the task's ordered updates.
         if status.reason() == mezzo_proto::v1::task_status::Reason::ExecutorTerminated
             && status.container_status.is_none()
             && status.executor_id.as_ref().is_some_and(|id| id.value == status.task_id.value)
@@ -184,7 +185,7 @@ impl Scenario {
         self.apply_effects();
     }
 
-    /// Reports the progress of a random container.
+    /// Advances a random container by one step of its lifecycle, and sends the resulting event to the core.
     fn progress(&mut self) {
         let Some(id) = self.some_container(|_| true) else { return };
         match self.host[&id].clone() {
@@ -234,8 +235,8 @@ impl Scenario {
             .iter()
             .map(|(id, host)| {
                 let found = match host {
-                    // A launch survives the agent's crash only if it had reached the launcher. The last character of
-                    // the container id decides that pseudo-randomly.
+                    // A launch survives the agent's crash only if `mezzo-launcher` had already received it. To cover
+                    // both cases, decide that by the last character of the random container id.
                     Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         Observed::Launching
                     }

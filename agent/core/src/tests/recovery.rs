@@ -77,7 +77,8 @@ fn distinguishes_interrupted_launch_from_completed_launch() {
     check(aware, None, "persist t ENDED [DROPPED]\ndestroy after 1");
 }
 
-/// A repair may drop the container's record, but the task record still names the container.
+/// `mezzo agent repair` may drop a container's checkpoint record. The agent still recovers the container, because the
+/// task's record names it.
 #[test]
 fn recovers_container_without_record_through_its_task() {
     let lost = |before: fn(&mut World, &str) -> ContainerId| {
@@ -99,7 +100,7 @@ fn recovers_container_without_record_through_its_task() {
     let dropped = "persist t ENDED [LOST]\ndestroy after 1";
     check(lost(World::launched), None, dropped);
 
-    // The container's exit ends the task as usual, and no records remain.
+    // Even if the container's record was lost, its exit ends the task as usual, and no checkpoint records remain.
     let mut world = World::registered();
     let container = lost(World::running)(&mut world);
     world.restart(config(), &[(&container, alive())]);
@@ -286,8 +287,9 @@ fn reconfigured_agent_gets_new_id_after_reboot() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// A power loss drops unsynced writes, newest first. The agent must never report an old task as live, or send a terminal update
-/// that is missing from the checkpoint.
+/// A power loss can reset the checkpoint to any earlier state, because task records are not synced. From each such
+/// state, the agent must not report a task from before the reboot as live, or send a terminal update that is missing
+/// from the checkpoint.
 #[test]
 fn reports_only_durable_state_after_power_loss() {
     let mut world = World::registered();

@@ -1,8 +1,9 @@
-//! [`Updates`]: the unacknowledged status updates of tasks, their memory limits and their records.
+//! [`Updates`]: the unacknowledged status updates of tasks, their memory limits and their checkpoint records.
 //!
-//! The task record holds the first updates and the terminal update. That record is rewritten with every change, so each further
-//! update gets its own record; otherwise the cost of an update would grow with the backlog. Earlier releases read only the task
-//! record, and still find the terminal update there.
+//! A task's first few updates and its terminal update are stored inside the task's record. Any further update gets a
+//! separate record. The task record is always rewritten as a whole, so storing all updates in it would make each update
+//! cost more than the previous one. Earlier releases read only the task record, and still find the terminal update
+//! there.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +30,11 @@ use crate::tasks::{Task, TaskKey, Tasks};
 const FRAMEWORK_BYTES_MAX: usize = 32 << 20;
 /// Memory limit for the updates of all frameworks. Beyond it, the frameworks with the largest backlogs are refused first.
 const ALL_BYTES_MAX: usize = 128 << 20;
-/// Estimated memory of the updates that the agent itself generates for a task.
+/// Estimated memory of the status updates that the agent itself generates for one task. A launch is accepted only if
+/// this much fits into the framework's memory limit for unacknowledged updates.
 const TASK_BYTES: usize = 16 << 10;
-/// Maximum size of the non-terminal updates in a task record.
+/// Maximum total size of the non-terminal status updates that are stored inside a task's checkpoint record. Further
+/// updates get separate records.
 const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -43,9 +46,10 @@ pub(crate) struct Updates {
 #[derive(Clone, Debug)]
 struct Pending {
     status: Box<v1::TaskStatus>,
-    /// Position of the write that makes the update durable.
+    /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
     after: Position,
-    /// Number of the update's own record; `None` if the task record holds the update.
+    /// Number that identifies the update's separate checkpoint record; `None` if the update is stored inside the task's
+    /// record.
     number: Option<u64>,
     /// Memory that the update uses.
     bytes: usize,
@@ -301,7 +305,8 @@ impl UpdateRecords {
         UpdateRecords(by_task)
     }
 
-    /// Returns the deletions of the records that no recovered task has claimed.
+    /// Returns the changes that delete the remaining update records. Call this after recovery, when these records
+    /// belong to no task.
     pub(crate) fn into_deletions(self) -> Vec<Change> {
         let tasks = self.0.iter();
         tasks

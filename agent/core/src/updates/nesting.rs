@@ -7,7 +7,8 @@ use mezzo_proto::v1;
 /// deep for the master. Mesos nests containers only one or two levels deep.
 const PARENTS_MAX: usize = 8;
 
-/// Removes the parents of the container id beyond [`PARENTS_MAX`]. No other part of a status can nest without limit.
+/// Cuts the chain of `parent` ids in the status's container id after [`PARENTS_MAX`] levels. No other part of a status
+/// can nest without limit.
 pub(crate) fn limit_nesting(status: &mut v1::TaskStatus) {
     let mut id = status.container_status.as_mut().and_then(|of| of.container_id.as_mut());
     for _ in 0..PARENTS_MAX {

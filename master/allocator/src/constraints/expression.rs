@@ -35,7 +35,8 @@ pub struct ExpressionMemory {
 }
 
 impl ExpressionMemory {
-    /// Limit for all expressions of one framework together, in bytes: enough for 400 patterns of host names.
+    /// Memory limit for all compiled regular expressions of one framework, in bytes. It is enough for 400 host name
+    /// patterns.
     pub const MAX: usize = 512 << 10;
 
     pub(super) fn left(&self) -> usize {

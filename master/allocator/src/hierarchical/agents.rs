@@ -41,8 +41,8 @@ const KINDS: usize = 64;
 #[derive(Default)]
 pub(super) struct Agents {
     books: Slab<Agent>,
-    /// Recently seen total resources of agents. A cluster has few machine types, so agents of one type share one
-    /// resource list and the values derived from it.
+    /// Cache of the total resources of recently added agents. A cluster has few machine types, so agents of the same
+    /// type can share one resource list and its precomputed sums.
     kinds: Vec<Arc<FreeResources>>,
 }
 
@@ -100,8 +100,8 @@ pub(super) struct Agent {
     /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
     /// unmet quota guarantees.
     pub(super) counted_free: Amounts,
-    /// The agent's total resources. They have the same type as the free resources in `left`, so that `left` can be a
-    /// plain copy of this field while nothing is allocated.
+    /// The agent's total resources. They are stored as `FreeResources`, because the free resources (`left`) are a plain
+    /// copy of this field while nothing is allocated.
     whole: Arc<FreeResources>,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,

@@ -9,7 +9,7 @@ use mezzo_types::{Quantities, Resource, ResourceName, Resources, Scalar, Value};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     common: [i64; ResourceName::ORDINALS],
-    /// Non-zero custom resources, sorted by name. The list is usually empty and then needs no allocation.
+    /// Non-zero amounts of custom resources, sorted by name. The list is usually empty and then uses no heap memory.
     others: Vec<(ResourceName, i64)>,
 }
 
@@ -145,8 +145,8 @@ impl Weight {
 pub(super) struct Cluster {
     total: Amounts,
     excluded: BTreeSet<String>,
-    /// The cluster's total at the time when the allocation order was last recomputed. Shares are relative to this
-    /// value.
+    /// The cluster's total resources at the time when the roles and frameworks were last re-sorted by share. Shares are
+    /// computed relative to this value, not to the current total.
     scale: Amounts,
     /// `scale` as floating-point divisors; infinite for resources that do not count towards shares.
     divisors: [f64; ResourceName::ORDINALS],

@@ -63,7 +63,8 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let used = agent.used();
     let (total, left) = (agent.total().non_shared(), agent.left().resources.non_shared());
     let alone = used.non_shared();
-    // After an agent shrinks, allocations can exceed the total; the overcommitted resource is then not free.
+    // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the allocations can
+    // exceed it. Then check only that the free resources are part of the total.
     let sound = if total.contains(&alone) {
         left.clone() + alone.clone() == total
     } else {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use mezzo_types::{IdMap, Resources, UNRESERVED_ROLE};
 use smallvec::{SmallVec, smallvec};
 
-/// Maximum number of cached roles.
+/// Maximum number of roles in the cache.
 ///
-/// Frameworks choose the role names, so the names could all have the same hash. With this limit, a lookup takes only
-/// microseconds even then.
+/// The limit also bounds the cost of hash collisions. Frameworks choose the role names, and could choose names that all
+/// have the same hash. Even then, a lookup takes only microseconds.
 const ROLES: usize = 4096;
 
 /// The last offered resources of each role, both without and with the allocation role. Caching them avoids conversions,

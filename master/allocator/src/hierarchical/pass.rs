@@ -93,8 +93,8 @@ impl HierarchicalAllocator {
         let kept = self.hold_back.keeps(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        // Frameworks of one role are visited one after another and may usually use the same resources, so reuse the
-        // previous framework's result.
+        // Cache which of the agent's resources the previous framework could be offered. Frameworks of one role are
+        // visited one after another, and the answer is usually the same for all of them.
         let mut last: Option<Eligible> = None;
         let mut ask = |id: NodeId, client| {
             *checks += 1;

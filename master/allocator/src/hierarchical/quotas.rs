@@ -37,7 +37,7 @@ pub(super) struct Quotas {
     free: Amounts,
     /// Sum of all unmet guarantees.
     owed: Amounts,
-    /// Minimum offer size. A role counts as *full* if the remainder of its limit is below this size.
+    /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
     minimum: Arc<[Amounts]>,
     headroom: Withheld,
     /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
@@ -68,7 +68,7 @@ struct RoleQuota {
     /// Unmet part of the guarantees.
     unmet: Amounts,
     quota_priority: QuotaPriority,
-    /// True if the limit reduced an offer since the role's consumption last decreased.
+    /// True if the role's quota limit has made an offer smaller since the role's consumption last decreased.
     limited: bool,
 }
 
@@ -122,10 +122,11 @@ struct Withheld {
     /// They are taken round-robin, starting at `next`.
     unseen: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// Number of withheld agents that may still be put back into the work queue. It is reset after each allocation
-    /// pass, and keeps the next pass short.
+    /// Number of agents that may still be moved from `unseen` back into the work queue, to check whether quota
+    /// guarantees still need their free resources. The limit keeps the next allocation pass short, and is reset after
+    /// each pass.
     allowed: usize,
-    /// Names of the withheld resources.
+    /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
     names: SmallVec<[ResourceName; 2]>,
     /// True if a role's unmet guarantee grew, so that this role may now receive withheld resources.
     owes_more: bool,
@@ -144,8 +145,8 @@ impl Withheld {
         self.seen.insert(agent);
     }
 
-    /// Takes up to `allowed` withheld agents for the next allocation pass to check again. Returns an empty list if no
-    /// agent needs another check.
+    /// Takes up to `allowed` agents whose resources were kept free for quota guarantees, so that the next allocation
+    /// pass checks them again. Returns an empty list if no agent needs another check.
     fn next(&mut self) -> Vec<AgentNo> {
         let around = self.unseen.range(self.next..).chain(self.unseen.range(..self.next));
         let some = Vec::from_iter(around.take(self.allowed).copied());
@@ -263,8 +264,8 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.change(role, |book| book.consumed.add(&amounts));
         }
-        // A reservation fulfils part of its role's quota guarantee. Fewer free resources may have to be withheld for
-        // that guarantee now, so check the withheld agents again.
+        // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be needed to cover the
+        // guarantees. Check again the agents whose resources were kept out of offers for that purpose.
         self.headroom.relax();
     }
 
@@ -366,7 +367,8 @@ impl Quotas {
         }
     }
 
-    /// Returns the roles whose quota priority changed since the last call, with their new priority.
+    /// Returns the roles whose [`QuotaPriority`] changed since the last call, each with its new priority. The caller
+    /// must move them in the allocation order.
     pub(super) fn turned(&mut self) -> Vec<(NodeId, QuotaPriority)> {
         let turned = std::mem::take(&mut self.turned);
         turned.into_iter().map(|role| (role, self.quota_priority(role))).collect()
@@ -450,7 +452,8 @@ impl Quotas {
         self.books.get(&role).is_none_or(|book| book.has_room(least))
     }
 
-    /// Forgets an agent that was removed or has nothing left to offer.
+    /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
+    /// removed or has nothing left to offer.
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
         self.headroom.forget(agent);
     }

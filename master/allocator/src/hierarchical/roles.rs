@@ -54,8 +54,8 @@ const OWN: &str = ".";
 /// Spacing of `place`, the integer that sorts sibling nodes by name. A new node whose name sorts first or last is put
 /// at most this far from its neighbour, which leaves room for later nodes in between.
 const STEP: u64 = 1 << 32;
-/// Minimum spacing of sort keys (`place`) after renumbering: if `make_room` renumbers n sibling nodes, it leaves at
-/// least n * `GAP` between them.
+/// Minimum spacing of the integers that sort sibling nodes by name (`Node::place`). If `make_room` renumbers n
+/// siblings, it leaves a gap of at least n * `GAP` between each two of them.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -83,7 +83,7 @@ enum Kind {
 struct Node {
     kind: Kind,
     parent: NodeId,
-    /// Name, unique among the siblings.
+    /// The node's name, which is unique among the children of its parent.
     name: Arc<str>,
     /// Sort key that orders siblings in the same way as their names, but is faster to compare.
     place: u64,
@@ -279,8 +279,9 @@ impl RoleTree {
         self.walk_up(client, |node| node.held.add(held));
     }
 
-    /// Like `charge`, but also records that the client (a framework in a role) was served, which affects the random
-    /// order and breaks ties. Used for allocations that `allocate` makes.
+    /// Like `charge`, but also counts an offer to the client (a framework in a role). The count breaks ties between
+    /// equal shares. Under [`Sorter::Random`], also draws the client's next position in the allocation order. Used for
+    /// the allocations that `allocate` makes.
     pub(super) fn serve(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         if self.roles == Sorter::Random || self.frameworks == Sorter::Random {

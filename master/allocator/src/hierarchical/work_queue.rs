@@ -30,7 +30,8 @@ pub(super) struct WorkQueue {
     /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
     /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
-    /// The next agent to check for the entries of `rounds`. All rounds share this cursor, which wraps around.
+    /// The next agent to check for the scans in `rounds`. All scans share this cursor, which wraps around after the
+    /// last agent.
     next: AgentNo,
 }
 

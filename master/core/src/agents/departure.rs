@@ -145,7 +145,8 @@ impl Master {
             let Some(framework) = self.frameworks.get_mut(framework_id) else { continue };
             let (state, reason) = ending(framework.partition_aware());
             let Some(mut task) = framework.task_mut(id) else { continue };
-            // The allocator has already dropped all allocations of the agent.
+            // No resources need to be released, because the agent was already removed from the allocator with all its
+            // allocations.
             task.holds_resources = false;
             let word = task.final_status(now, state, reason, message);
             if !task.terminal_status_sent() {

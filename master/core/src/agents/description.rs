@@ -40,8 +40,8 @@ impl Master {
     /// has the current `FrameworkInfo` of their frameworks.
     pub(super) fn digest_matches(&self, id: Option<&AgentId>, register: &Register) -> bool {
         let Some(agent) = id.and_then(|id| self.agents.get(id)) else { return false };
-        // After an agent was unreachable or rebooted, frameworks need an update for each task, so a digest is not
-        // enough.
+        // If the agent was unreachable or has rebooted, the master must send frameworks an update for each task. That
+        // needs the agent's full task list, not only a digest (hash) of it.
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }

@@ -125,8 +125,8 @@ impl Master {
         position
     }
 
-    /// Resends `Drain` to a registering agent, even if the drain is complete. The agent may have lost its records, and
-    /// launches may have been in flight.
+    /// Resends `Drain` to a reregistering agent, even if its drain is complete. The agent may have lost its checkpoint,
+    /// or received a launch that was sent before the drain began.
     pub(crate) fn repeat_drain(&mut self, link: LinkId, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };

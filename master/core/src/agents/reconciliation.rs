@@ -184,8 +184,9 @@ impl Master {
         let aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
         task.holds_resources = false;
-        // Check for a reboot first. The agent does not sync the position of its last launch to disk, so after a reboot
-        // that position may be stale and cannot prove that the task never ran.
+        // Check for a reboot first. The agent reports the sequence number of the last launch that it received, but does
+        // not sync that number to disk. After a reboot the number may be too low, so it cannot prove that the task
+        // never ran.
         let (precise, reason, message) = if back.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
         } else if task.launch > back.last {

@@ -170,8 +170,9 @@ impl Master {
             // The master's I/O layer fills in the key, because this state machine cannot generate random numbers.
             token_key: Bytes::new(),
         };
-        // `Registered` tells the agent whether it may reregister with a task digest, which depends on the registry
-        // format. Wait until that format is committed; otherwise the next leader might not support digests.
+        // `Registered` tells the agent whether it may reregister with a digest (hash) of its tasks. That is allowed
+        // once the registry format version shows that all masters support digests. Wait until that version is
+        // committed; otherwise the next leader might not support digests.
         let admitted = admitted.max(self.format_since());
         self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
         self.resend_missed_messages(link, &id, &register, settlement.duplicates);

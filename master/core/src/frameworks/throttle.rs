@@ -75,7 +75,7 @@ struct Waiting {
 
 impl Limit {
     fn interval_ns(&self) -> u64 {
-        // A very low rate cannot overflow, because a cast from float to integer saturates.
+        // With a very low rate, the interval may not fit into a `u64`. That is harmless, because the cast saturates.
         ((1e9 / self.rate.per_second) as u64).max(1)
     }
 

@@ -181,7 +181,8 @@ impl Master {
         }
     }
 
-    /// Checks again whether an agent needs inverse offers, after a framework's filter for them expired.
+    /// Marks the agent to be checked for inverse offers again, because the `refuse_seconds` of a framework's last
+    /// response have passed.
     pub(crate) fn inverse_filter_expired(&mut self, agent: &AgentId) {
         self.inverse_offers.look_at(agent);
     }

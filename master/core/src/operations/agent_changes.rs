@@ -75,7 +75,8 @@ impl Master {
         self.send_final_statuses(&dropped, |_| None)
     }
 
-    /// Sends a final status for operations on which their agent will no longer report, and removes the operations.
+    /// Sends a final status for each of these operations, and removes them. Used when their agent will no longer report
+    /// on them.
     fn send_final_statuses(
         &mut self,
         uuids: &[Uuid16],

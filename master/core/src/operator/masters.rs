@@ -20,7 +20,8 @@ use crate::registry::Registry;
 /// Maximum number of masters. Five tolerate two failures; more would be slower and barely safer.
 pub const MASTERS_MAX: usize = 5;
 
-/// The cluster's masters and its registry format. The format is always a version that every master supports.
+/// The cluster's masters, and the version of the format in which they replicate the registry. Every master supports
+/// that version.
 #[derive(Debug)]
 pub(crate) struct Masters {
     /// Masters by raft node id.

@@ -119,7 +119,8 @@ impl Registry {
         }
     }
 
-    /// Checks that the number in each of this cluster's ids is below the next number to issue.
+    /// Checks that no id can be issued twice: the number in each id of this cluster must be below the counter from
+    /// which the next id is taken.
     fn ids_are_given_out_once(&self, findings: &mut Findings) {
         let counters = &self.counters;
         let cluster = counters.cluster_id.as_str();

@@ -21,8 +21,9 @@ use crate::tasks::{STATUS_BYTES_MAX, beginning};
 const UNCHARGED_STATUS_BYTES: usize = 1024;
 
 impl Master {
-    /// Handles a status update from an agent. The latest state determines the resource usage, and the update is
-    /// forwarded to the framework. The agent retries until it receives the acknowledgement.
+    /// Handles a status update from an agent, and forwards it to the framework. The message also carries the task's
+    /// latest state, which can be newer than the status and decides whether the task still holds its resources. The
+    /// agent retries until it receives the acknowledgement.
     pub(crate) fn status_update(
         &mut self,
         now: Now,
@@ -137,8 +138,9 @@ impl Master {
         }
     }
 
-    /// Acknowledges an update that the master does not expect. Either the framework was removed, or it already
-    /// acknowledged the update and the acknowledgement was lost or delayed.
+    /// Acknowledges, on the framework's behalf, an update that the master does not expect. Either the framework was
+    /// removed, or the framework has already acknowledged the update and that acknowledgement has not reached the
+    /// agent.
     fn answer_stray(
         &mut self,
         link: LinkId,

@@ -342,7 +342,7 @@ impl Cluster {
         )
     }
 
-    /// Registers an agent with its applied operations and the resulting total.
+    /// Registers an agent that reports `operations` as applied, and `total_resources` as its resources after them.
     #[expect(clippy::too_many_arguments, reason = "what a registration consists of")]
     pub(crate) fn register_with(
         &mut self,

@@ -66,7 +66,7 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks: tasks.clone() }));
     assert_eq!(reconcile(&mut cluster, stream, &id), [TaskState::TaskRunning]);
     assert_eq!(cluster.master.statistics().tasks_now[TaskState::TaskRunning as usize], 1);
-    // An unrequested list is ignored.
+    // The master ignores a task list that it has not requested.
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
     cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks }));
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
@@ -104,7 +104,8 @@ fn digest_mismatch_requests_task_list() {
         returns(&id, &agent, &[]),
         returns(&id, &agent, &["t", "u"]),
         Register { boot_id: "boot-2".to_owned(), ..good.clone() },
-        // The launch never arrived: `t` is an older task of the same id.
+        // The agent reports that it has received no launch. Its task `t` must therefore be an older task with the same
+        // id.
         Register { last_launch: Some(LaunchPosition::default()), ..good.clone() },
         unknown,
     ];

@@ -352,7 +352,7 @@ fn drain_continues_after_failover() {
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
-    // The agent lost its tasks in the meantime.
+    // The agent reregisters without tasks: it lost them during the master failover.
     let last = LaunchPosition { term: 1, sequence: 1 };
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
     let messages = cluster.take_messages(link);

@@ -179,7 +179,8 @@ fn rejects_agent_reregistration_by_other_principal() {
         assert_eq!(register(&mut cluster, link + 3, None, Some(&id)), Ok(id.clone()), "unproven");
         cluster = cluster.fail_over();
     }
-    // An operator may change the principal of a deactivated, stopped agent.
+    // Another principal may take over an agent, but only after an operator has deactivated the agent and it has
+    // disconnected.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
     order(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
     register(&mut cluster, 51, Some("agent-2"), Some(&id))
@@ -242,8 +243,8 @@ fn rejects_registration_with_too_many_port_ranges() {
     );
 }
 
-/// A registration that named 900 unknown frameworks with a thousand roles each once kept the master busy for 15
-/// seconds.
+/// Regression test: an agent's registration listed 900 unknown frameworks with a thousand roles each, and kept the
+/// master busy for 15 seconds.
 #[test]
 fn rejects_registration_with_too_many_unknown_roles() {
     let mut cluster = Cluster::new();
@@ -288,7 +289,7 @@ fn forged_framework_id_does_not_exhaust_counter() {
     cluster.register_knowing(&agent, "cpus:4;mem:1024", vec![invented]);
     assert_eq!(cluster.framework(framework_info(true)).1.value, "c-0000");
 
-    // Simulate a counter written by an earlier release.
+    // Simulate a counter that a forged id has already exhausted, which earlier releases allowed.
     cluster.master.ids.counters().next_framework = u64::MAX;
     let ids = [(); 2].map(|()| cluster.framework(framework_info(true)).1.value);
     assert!(ids[0] != ids[1] && ids[0].len() < 20, "{ids:?}");

@@ -37,7 +37,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     for kind in [call::Type::Revive, call::Type::Suppress, call::Type::Suppress] {
         cluster.call(stream, &id, kind, |_| {}).expect("the call succeeds");
     }
-    // A call on the wrong stream does not count for the framework.
+    // A call that arrives on the wrong stream is not counted in the framework's statistics.
     let other = crate::StreamId(99);
     cluster.call(other, &id, call::Type::Revive, |_| {}).expect_err("must be refused");
 
@@ -115,7 +115,8 @@ fn terminal_status_is_counted_once_with_its_reason() {
         // the counters by task state.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
-    // Both tasks are removed with the agent, but the end of task `done` was already counted.
+    // Unregistering the agent removes both tasks. Only one counts as lost, because the end of task `done` was already
+    // counted.
     cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();

@@ -138,7 +138,8 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     assert_eq!(cluster.replies.get(&RequestId(2)), Some(&Ok(Answer::Accepted)));
 }
 
-/// Regression test: 350 calls that were queued for hours exhausted the shared request memory.
+/// Regression test: 350 large calls waited for hours in a rate limit's queue, and used up the memory budget that all
+/// API requests share.
 #[test]
 fn memory_of_queued_calls_is_limited() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);

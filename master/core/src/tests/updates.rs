@@ -60,7 +60,7 @@ fn repeated_update_is_forwarded_only_until_acknowledged() {
 fn terminal_update_needs_own_acknowledgement_after_older_update() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.update(link, &id, "t", TaskState::TaskFailed, 2);
-    // The agent lost power and resumes from its checkpoint.
+    // The agent loses power, restarts from an older checkpoint, and resends an older update.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
@@ -171,7 +171,8 @@ fn reconciliation_follows_mesos_rules() {
     assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
     assert_eq!(ask(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
     assert_eq!(ask(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
-    // This leader knows the agent's tasks even while the agent is disconnected.
+    // While the agent is disconnected, the master still knows which tasks it has, so reconciliation gives the same
+    // answers.
     cluster.input(Input::LinkClosed { link });
     cluster.take_events(stream);
     assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));

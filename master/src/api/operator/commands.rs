@@ -96,7 +96,8 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
     }
 }
 
-/// Converts the result of a command that has no response body.
+/// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. For commands whose
+/// response has no body.
 pub(super) fn done(result: Result<Result<Answer, Refusal>, Gone>) -> Result<(), CallError> {
     match result {
         Ok(Ok(_)) => Ok(()),

@@ -41,7 +41,8 @@ pub(super) fn repair_registry(
         );
     }
     let mut lost = retain(placements, PLACEMENTS, report);
-    // Drop tasks without an agent or framework, which the master would ignore and never remove.
+    // Drop the tasks whose agent or framework is missing or removed. The master would ignore their records and never
+    // delete them.
     let (agents_left, frameworks_left) = (admitted(agents), active(frameworks));
     placements.retain(|key, value| {
         let known = Placement::decode(value.as_slice()).is_ok_and(|placement| {

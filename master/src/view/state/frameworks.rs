@@ -69,7 +69,8 @@ impl State {
         for offer in completed.inverse_offers.iter() {
             self.inverse_offers.remove(&offer.id.value);
         }
-        // Agent summaries count only the tasks of current frameworks.
+        // Subtract the framework's completed tasks from the task counts of their agents. Those counts exclude completed
+        // frameworks.
         for task in completed.completed.iter() {
             with_load(
                 &mut self.agents,

@@ -89,7 +89,8 @@ impl State {
         let updated = self.watched.then(|| event_data(known, facts, old, state, &status));
         let updated = updated.flatten();
         let new = make(old);
-        // Decoding is expensive, so do it only if the task acquires or releases its resources.
+        // Decoding the task's resources is expensive, so do it only if the state change makes the task acquire or
+        // release them.
         let changed = (holds(state) != holds(before)).then(|| new.resources());
         known.state = state;
         if let Some(status) = &status {
@@ -201,7 +202,7 @@ fn event_data(
     if known.state == state && status.is_none() {
         return None;
     }
-    // The state changed without a status, so build a minimal status.
+    // If the task's state changed without a new status update, build a minimal status for the event.
     let status = status.unwrap_or_else(|| {
         Arc::new(v1::TaskStatus {
             task_id: v1::TaskId { value: task.task_id().to_owned() },

@@ -47,7 +47,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
                         .map(|task| task.task_id.value.parse().expect("a number"))
                         .collect();
                     ids.sort_unstable();
-                    // Tasks were added in order, so a snapshot must contain an exact prefix.
+                    // The tasks are added in the order of their ids 0, 1, 2, …, so a consistent snapshot has all ids up
+                    // to some number, without gaps.
                     let all = u32::try_from(ids.len()).expect("few");
                     assert!(ids.iter().copied().eq(0..all), "a state of one moment");
                     assert!(all >= seen, "time goes on");

@@ -132,7 +132,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             let id = format!("t{id}");
             let whole = task(framework, &id, agent, state);
             let known = model.tasks.get(&(framework.to_owned(), id.clone()));
-            // Send half of the changes to known tasks as incremental updates.
+            // If the task exists already, send about half of its changes as a `TaskDelta` instead of the whole task.
             view.apply(match known {
                 Some((on, _)) if *on == agent && (id.len() + state as usize).is_multiple_of(2) => {
                     ViewChange::TaskDelta(TaskDelta {

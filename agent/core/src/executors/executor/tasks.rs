@@ -42,7 +42,7 @@ impl Executor {
 
     /// Adds a new or recovered task. During recovery, call [`Self::rebuild_queue`] after all tasks have been added.
     pub(crate) fn adopt(&mut self, id: TaskId, resources: &[v1::Resource]) {
-        // The resources were validated at the launch.
+        // Parsing cannot fail, because the resources were validated when the task was launched.
         let resources = Resources::from_proto(resources).unwrap_or_default();
         self.resources += &resources;
         self.tasks.insert(id, resources);

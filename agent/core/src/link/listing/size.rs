@@ -21,7 +21,8 @@ const REGISTER: u32 = 1;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
-    /// The encoded length, or the decoded size divided by `DECODED_BYTES_PER_BYTE`, whichever is larger.
+    /// Size that counts against the master's message limit: the encoded length, or the memory after decoding divided by
+    /// `DECODED_BYTES_PER_BYTE`, whichever is larger.
     pub(super) bytes: usize,
     ranges: usize,
     frameworks: usize,
@@ -38,8 +39,8 @@ impl Size {
         {
             return None;
         }
-        // Check the lists inside the enclosing message, as the master does, because nesting depth is counted from the
-        // outermost message.
+        // Wrap the lists in an `AgentToMaster` message before checking them. The master limits the nesting depth, and
+        // counts it from that outermost message.
         let mut message = Vec::new();
         encoding::message::encode(REGISTER, lists, &mut message);
         let decoded = decoded_size::<AgentToMaster>(&message).ok()?;

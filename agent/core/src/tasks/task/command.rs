@@ -19,7 +19,8 @@ impl Task {
 
     /// Returns the start time of the command.
     pub(crate) fn start_time_unix_ns(&self) -> Option<i64> {
-        // Records of older agents lack the start time. These agents sent TASK_RUNNING only once, at the start.
+        // Task records of earlier releases lack the start time. Use the timestamp of the TASK_RUNNING status instead,
+        // because those releases sent that status only once, when the command started.
         let running = self.latest().filter(|latest| latest.state() == TaskState::TaskRunning);
         self.started_unix_ns.or_else(|| Some((running?.timestamp? * 1e9) as i64))
     }
@@ -72,7 +73,8 @@ impl Task {
         self.checks.as_mut()?.update(now, kind, self.latest.as_deref()?, pending)
     }
 
-    /// Returns the check whose update was postponed, if that update is still needed.
+    /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
+    /// `None` if the update is no longer needed.
     pub(crate) fn take_postponed_check(&mut self) -> Option<CheckKind> {
         let kind = self.checks.as_mut()?.take_postponed(self.latest.as_deref()?)?;
         (!self.is_being_killed()).then_some(kind)

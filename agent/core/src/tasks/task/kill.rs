@@ -26,7 +26,7 @@ pub(super) struct Kill {
     /// known and `mono_ns` is zero.
     pub(super) requested: Now,
     pub(super) grace: Duration,
-    /// The grace period that overrides the task's kill policy in the executor's KILL event.
+    /// Grace period to put into the KILL event for the executor. It overrides the task's kill policy.
     pub(super) executor_grace: Option<Duration>,
     /// Monotonic time at which the agent destroys the container, while the grace period of a command runs.
     pub(super) due_ns: Option<u64>,
@@ -91,8 +91,8 @@ impl Task {
         Some(event::Kill { task_id: self.info().task_id.clone(), kill_policy })
     }
 
-    /// If a requested kill is in progress, changes its cause to the drain, as Mesos does. Returns whether there was
-    /// such a kill.
+    /// Attributes a kill that a framework or an operator requested to the agent's drain instead, as Mesos does. Returns
+    /// whether such a kill was in progress.
     pub(crate) fn attribute_kill_to_drain(&mut self) -> bool {
         let Some(kill) = self.kill.as_mut().filter(|kill| kill.cause == KillCause::Requested)
         else {

@@ -108,7 +108,7 @@ impl Task {
 }
 
 fn recovered_stage(record: &TaskRecord, container_started: bool) -> TaskStage {
-    // A pending terminal update overrides the recorded phase.
+    // A task with an unacknowledged terminal update has ended, whatever `phase` the record has.
     if record.phase() == task_record::Phase::Ended
         || record.updates.iter().any(|status| is_terminal(status.state()))
     {
@@ -122,7 +122,8 @@ fn recovered_stage(record: &TaskRecord, container_started: bool) -> TaskStage {
     if running { TaskStage::Running } else { TaskStage::Launching }
 }
 
-/// Restores a kill. Its grace period kept running while the agent was down.
+/// Restores a kill that was in progress when the agent stopped. The time that the agent was down counts towards the
+/// grace period.
 fn recovered_kill(now: Now, record: &TaskRecord, container_started: bool) -> Kill {
     let is_command = record.executor_id.is_empty();
     let recorded_grace = u64::try_from(record.kill_grace_ns).ok().map(Duration::from_nanos);

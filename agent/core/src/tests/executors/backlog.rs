@@ -48,7 +48,8 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     let mut taken = Vec::new();
     for uuid in 1..=20 {
         world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
-        // The status is written as an update, and at most once more as the task's latest status.
+        // Each large status is written to the checkpoint once as an update, and at most once more as the task's latest
+        // status.
         assert!(written(&world) < 3 * LARGE, "update {uuid} costs {} bytes", written(&world));
         match executor_lines(&mut world).last().unwrap().as_str() {
             "answer 9 Accepted" => taken.push(uuid),
@@ -62,7 +63,8 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
 
     world.executor_call(None, update_call(large(TaskState::TaskFinished, 21)));
     assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED t 21", "answer 9 Accepted"]);
-    // An earlier release reads only the task record, and finds the terminal update there.
+    // The terminal update must be inside the task record, because earlier releases read only that record after a
+    // downgrade.
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.updates.len(), 1);
     assert_eq!(record.updates[0].state(), TaskState::TaskFinished);
@@ -154,7 +156,7 @@ fn rejection_is_sent_once_when_backlog_is_full() {
     world.executor_call(None, update_call(almost_all));
     for id in 0..REFUSALS {
         world.effects.clear();
-        // The task's executor has not been launched.
+        // The launch fails, because it names an executor that is not running and does not ask to start it.
         let info = v1::TaskInfo { executor: Some(executor("other")), ..member(&id.to_string()) };
         world.run_with(&info, false, framework_info(&[]));
         assert_eq!(world.sent(), ["TASK_LOST"], "{id}");

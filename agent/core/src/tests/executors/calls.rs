@@ -31,7 +31,7 @@ fn refuses_calls_like_mesos() {
     assert_eq!(refused(&mut world, update()), "answer 9 403: Executor is not subscribed");
     let other = Call { executor_id: v1::ExecutorId { value: "x".into() }, ..update() };
     assert_eq!(refused(&mut world, other), "answer 9 400: Executor cannot be found");
-    // A heartbeat may carry any ids.
+    // A heartbeat is accepted even if its framework id is unknown.
     let heartbeat =
         Call { framework_id: v1::FrameworkId::default(), ..call(call::Type::Heartbeat) };
     assert_eq!(refused(&mut world, heartbeat), "answer 9 Accepted");
@@ -41,7 +41,8 @@ fn refuses_calls_like_mesos() {
     assert_eq!(refused(&mut world, unknown), "answer 9 501: call type 77 is unknown");
 }
 
-/// Leftover processes of an earlier run still have its token.
+/// An executor's token is rejected if it was issued for an earlier container of that executor. Leftover processes of
+/// that container may still have the token.
 #[test]
 fn token_is_valid_only_for_its_container() {
     let (mut world, container) = World::with_executor();
@@ -84,7 +85,8 @@ fn validation_names_missing_field() {
     }
 }
 
-/// The attack: an executor reports a state in which the operator API does not count the task's resources.
+/// An executor must not report TASK_UNREACHABLE or TASK_UNKNOWN. The operator API does not count the resources of tasks
+/// in these states, so an executor could hide a running task.
 #[test]
 fn refuses_states_that_hide_a_running_task() {
     for state in [TaskState::TaskUnreachable, TaskState::TaskUnknown] {

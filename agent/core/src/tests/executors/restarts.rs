@@ -13,10 +13,10 @@ fn executor_survives_agent_restart() {
     // The executor received this task, but has sent no update yet.
     world.run_next("u");
     world.confirm(&container, 1);
-    // This task was lost in transit.
+    // The agent sent task `v`, but the executor never received it.
     world.run_next("v");
     world.confirm(&container, 2);
-    // This task is still queued.
+    // Task `w` is still queued on the agent, and has not been sent to the executor.
     world.run_next("w");
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);
@@ -90,14 +90,14 @@ fn partition_aware_framework_gets_precise_state() {
 
 #[test]
 fn executor_recovery_follows_observed_container() {
-    // The container never started.
+    // Case: the agent restarts before the executor's container has started.
     let mut world = World::registered();
     let container = world.run_first("t");
     world.restart(config(), &[(&container, Observed::NotStarted)]);
     assert_eq!(world.latest("t").reason(), Reason::AgentRestarted);
     assert!(world.records.executors.is_empty());
 
-    // The container is launching, so the tasks stay queued.
+    // Case: the agent restarts while the container is launching. The tasks stay queued and are delivered later.
     let mut world = World::registered();
     world.run_group(&["a", "b"], true);
     let container = world.container_of("a");
@@ -107,13 +107,13 @@ fn executor_recovery_follows_observed_container() {
     world.subscribe(STREAM);
     assert!(executor_lines(&mut world).contains(&"event 1 LAUNCH_GROUP a b".to_owned()));
 
-    // The executor exited while the agent was down.
+    // Case: the executor exited while the agent was down.
     let (mut world, container) = World::with_executor();
     let ending = Ending::Status(0);
     world.restart(config(), &[(&container, Observed::Ended { ending, limitation: None })]);
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
 
-    // The executor was shutting down.
+    // Case: the agent restarts while the executor is shutting down.
     let (mut world, container) = World::with_executor();
     world.shutdown_executor();
     world.restart(config(), &[(&container, running())]);
@@ -122,7 +122,7 @@ fn executor_recovery_follows_observed_container() {
     world.pass(6.0);
     assert!(world.transcript().contains("destroy"));
 
-    // The host rebooted.
+    // Case: the host rebooted.
     let (mut world, _) = World::with_executor();
     let mut later = config();
     later.boot_id = "boot-2".into();

@@ -27,8 +27,8 @@ pub(super) struct Rank {
     /// The lower 64 bits are the dominant share or, under [`Sorter::Random`], the random time drawn for the node. They
     /// hold the bits of a non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
-    /// Tie-breakers. Upper half: the number of allocations so far, so that tied nodes take turns. Lower half: the
-    /// position in name order.
+    /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that nodes with equal
+    /// shares take turns. The lower 64 bits are the node's position when the siblings are sorted by name.
     pub(super) served_and_place: u128,
 }
 

@@ -75,7 +75,8 @@ proptest! {
     fn allocation_has_sharing_incentive(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
-            // Tasks are indivisible, so allow every other user to be ahead by one task.
+            // Tasks are indivisible, so every other user may hold one task more than its fair share. Subtract the
+            // resources of these tasks from this user's 1/n of the cluster.
             let ahead = |of: fn(&Demand) -> u32| demands.iter().map(of).sum::<u32>() - of(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));

@@ -57,7 +57,8 @@ fn holds_back_agent_after_waiting_time() {
 #[test]
 fn hold_back_expires_and_has_cooldown() {
     let mut a = contended(Some(Duration::from_secs(10)));
-    // In this test, the remaining tasks never end, so the agent never becomes entirely free.
+    // Only two of the four tasks end, so the agent never has enough free for `large`. The CPU that is freed at second 1
+    // is still offered; at second 11 the agent is held back.
     for second in [1, 11] {
         recover(&mut a, at(second * 1000), "small", "s1", &room(1, 100).allocate("r"), None);
         let offers = allocate(&mut a, at(second * 1000));

@@ -37,7 +37,8 @@ struct Budget {
     bytes: usize,
     /// Disconnected agents whose records may be dropped to make room, with the time of disconnection, oldest first.
     away: BTreeSet<(i64, AgentId)>,
-    /// Monotonic time at which the token bucket that limits the principal's new agents is full again.
+    /// State of the token bucket that limits how fast the principal registers new agents: the monotonic time at which
+    /// the bucket will be full again.
     rested_ns: u64,
 }
 
@@ -148,8 +149,9 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // The agent was taken off `away`, the list of disconnected agents whose records may be dropped. Leave it
-            // off even if its record must be kept, so that later calls do not examine it again.
+            // `pop_first` above removed the agent from `away`, the list of disconnected agents whose records may be
+            // dropped. Do not put it back, even if its record must be kept, so that later calls do not examine it
+            // again.
             agent.away_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));

@@ -53,8 +53,8 @@ impl Agent {
         self.doubtful = true;
     }
 
-    /// Replaces the agent's total resources, which include the results of pending operations. Returns whether they
-    /// changed.
+    /// Replaces the agent's total resources with `total`, which must include the results of pending operations. Returns
+    /// whether the total changed.
     pub(crate) fn correct_total(&mut self, total: &Resources) -> bool {
         let is_changed = self.total != *total;
         if is_changed {

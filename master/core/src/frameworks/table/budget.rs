@@ -22,8 +22,8 @@ use crate::validation::ConstraintsOfRoles;
 const BYTES_MAX: usize = 1 << 30;
 
 /// Limits on one agent registration: the number of reported frameworks that the master does not know, and the total
-/// number of their roles. Agents report such frameworks after the registry was lost. The master handles no other
-/// request while it adds them.
+/// number of their roles. Agents report such frameworks after the registry was lost. The limits are needed because the
+/// master handles no other request while it adds these frameworks.
 const RETURNED_FRAMEWORKS_MAX: usize = 1000;
 const RETURNED_ROLES_MAX: usize = 20_000;
 

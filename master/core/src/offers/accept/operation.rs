@@ -128,8 +128,8 @@ impl Master {
                 })?;
             (left, operation.converted())
         } else {
-            // Do a trial conversion on resources without allocation roles. Its only purpose is a simpler error message,
-            // which does not mention those roles.
+            // This trial conversion only improves the error message. It uses resources without allocation roles, so
+            // that a failure does not mention those roles.
             transaction
                 .remaining
                 .unallocated()

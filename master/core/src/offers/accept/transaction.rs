@@ -64,7 +64,8 @@ impl AcceptTransaction {
 }
 
 impl AcceptTransaction {
-    /// Returns the resources that a task may use.
+    /// Returns the resources that the next task of this ACCEPT may use: the unused part of the offers, plus all their
+    /// shared volumes.
     pub(super) fn available(&self) -> Resources {
         if self.shared.is_empty() {
             return self.remaining.clone();
@@ -104,7 +105,8 @@ impl AcceptTransaction {
 /// Resources that an ACCEPT has not used.
 pub(super) struct UnusedResources {
     pub(super) agent: AgentId,
-    /// Resources that operations created.
+    /// Resources that the operations of the ACCEPT created, such as new reservations and volumes, and that no task
+    /// uses.
     pub(super) made: Resources,
     /// Offered resources that no operation used or changed.
     pub(super) declined: Resources,

@@ -57,7 +57,8 @@ impl Master {
     }
 }
 
-/// Returns the relative cost of resources, which grows with their reservation labels.
+/// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every `LABEL_BYTES` of its size,
+/// which consists mostly of reservation labels.
 fn weight(resources: &[v1::Resource]) -> usize {
     resources.iter().map(|resource| 1 + resource_bytes(resource) / LABEL_BYTES).sum()
 }

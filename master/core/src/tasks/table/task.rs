@@ -63,8 +63,8 @@ pub(crate) struct Task {
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
-    /// State shown in the statistics and the API view (the copy of the state that serves reads). After a failover it is
-    /// `None` until the agent reports the task.
+    /// The state under which the task is counted in the per-state task metrics. After a failover it is `None` until the
+    /// agent reports the task.
     pub(crate) counted: Option<TaskState>,
 }
 

@@ -107,7 +107,8 @@ fn limits_memory_of_unacknowledged_operations() {
     assert_eq!(flood(&mut rig, 0..10).len(), 0, "the principal's limit on the agent");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
-    // The role `web` has no room for a second reservation of this size.
+    // Use the role `batch` for the second principal, because `web` is too close to the per-role size limit for another
+    // reservation of this size.
     let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
     rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
