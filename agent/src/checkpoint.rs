@@ -185,8 +185,8 @@ impl Records {
         Ok(checkpoint)
     }
 
-    /// Writes `batch` so that it survives a crash of this process. If the write is deferred, `held` is called on
-    /// completion.
+    /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the store queues the
+    /// batch in memory instead, and calls `held` once the batch is written.
     pub(crate) fn write(
         &self,
         batch: Batch,

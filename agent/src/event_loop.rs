@@ -48,7 +48,8 @@ pub enum Shutdown {
     Stop,
     /// Leave the cluster: notify the master, kill every task, and discard the agent's identity.
     Leave,
-    /// Like `Leave`, but notify the master last. If the agent is killed meanwhile, the next start recovers the tasks.
+    /// Leave the cluster like `Leave`, but kill the tasks first and notify the master last. If the agent process is
+    /// killed before it has left, its next start recovers the remaining tasks.
     EndTasksAndLeave,
 }
 
@@ -98,7 +99,8 @@ pub(crate) struct Inbox {
 #[derive(Debug)]
 enum Action {
     Effect(Box<Effect>),
-    /// The container's record was deleted, so the containerizer can drop its state too.
+    /// Tell the containerizer to drop its state of this container, because the container's checkpoint record was
+    /// deleted.
     Forget(ContainerId),
 }
 
@@ -117,7 +119,7 @@ struct Running {
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     synced: watch::Sender<Synced>,
-    /// True if the core was notified that the disk is full.
+    /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     short: bool,
     /// True if a kill (a `Signal` or `Destroy` effect) may be waiting in the outbox for a checkpoint write.
     has_waiting_kills: bool,
@@ -375,8 +377,9 @@ impl Running {
         Ok(())
     }
 
-    /// Carries out kills while the disk is too full to record them. Otherwise a task that fills the disk could never be killed, and its
-    /// sandbox never removed. If the agent crashes now, it reports such a task as failed instead of killed.
+    /// Kills tasks without waiting for the checkpoint writes that record the kills. This is for a full disk, which
+    /// blocks those writes. Otherwise a task that fills the disk could never be killed, and its sandbox never removed.
+    /// If the agent crashes before the writes finish, it later reports such a task as failed instead of killed.
     fn kill_without_records(&mut self) {
         self.has_waiting_kills = false;
         let mut not_launched = BTreeSet::new();
@@ -445,7 +448,8 @@ impl Running {
         Ok(())
     }
 
-    /// Updates the core's view of free disk space before a launch or operation. Checking on demand avoids polling.
+    /// Tells the core whether disk space is short, if `message` launches a task or applies an operation. Only those
+    /// messages need the information, so the agent does not have to poll the disk.
     fn check_disk_space(&mut self, message: &MasterToAgent) {
         use master_to_agent::Message::{ApplyOperation, RunTask, RunTaskGroup};
         if !matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_))) {

@@ -475,8 +475,8 @@ impl Flags {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
         };
-        // Hide the directory of a plugin's socket. Hiding only the socket would stop working when the plugin recreates
-        // it.
+        // For a plugin's socket, hide the whole parent directory from tasks. If only the socket were hidden, tasks
+        // would see the new socket when the plugin recreates it.
         let of_plugin = |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, of_plugin))

@@ -42,7 +42,8 @@ const INCOMING_BYTES_MAX: usize = 64 << 20;
 /// calls.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Backoff between rounds over all masters. It starts short, because elections and restarts finish quickly.
+/// Backoff after the agent has tried all masters without finding the leader. The first delay is short, because
+/// elections and master restarts finish quickly.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
 /// After a link that lasted this long, the agent reconnects without backoff.
 const GOOD_LINK: Duration = Duration::from_millis(500);
@@ -50,7 +51,8 @@ const GOOD_LINK: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connect timeout if there are other masters to try. Long enough for TCP to retransmit once.
 const CONNECT_TIMEOUT_OF_MANY: Duration = Duration::from_millis(1500);
-/// Delay between attempts to reach an announced leader that does not respond as the leader.
+/// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while that master does not
+/// accept the agent's stream.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
 /// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
@@ -158,7 +160,8 @@ impl Masters {
         self.detector.locator().to_string()
     }
 
-    /// The host of the first master, if `--master` names any.
+    /// Returns the host of the first address in `--master`. Returns an empty string if `--master` is not a list of
+    /// addresses.
     pub(crate) fn first_host(&self) -> String {
         match self.detector.locator() {
             Locator::List(addresses) => addresses.first().map(Address::host),
@@ -277,7 +280,8 @@ impl Reports {
         Reports { masters, is_reported: false, is_distrust_reported: false, refusal: String::new() }
     }
 
-    /// Reports a refusal even if another problem was already reported, because only an operator can resolve it.
+    /// Logs that the master does not let this agent join, unless the same error was logged last. This is logged even if
+    /// another connection failure was logged before, because only an operator can resolve a refusal.
     fn refused(&mut self, error: &DialError) {
         let error = error.to_string();
         if self.refusal != error {
@@ -333,7 +337,7 @@ enum DialError {
 }
 
 impl DialError {
-    /// Returns the leader that a follower named in its refusal.
+    /// Returns the leader's address if the error came from a master that is not the leader and that named the leader.
     fn leader(&self) -> Option<&str> {
         match self {
             DialError::Open { status, .. } => leader_of(status),
@@ -409,8 +413,8 @@ async fn successor(
     }
 }
 
-/// Forwards incoming messages until either side closes the stream or `successor` resolves. Returns the new leader, if
-/// known.
+/// Forwards the master's messages to the event loop. Stops when the master or the event loop closes the stream, or when
+/// `successor` resolves because another master has become the leader. Returns the new leader's address, if known.
 async fn forward(
     link: LinkId,
     handle: LinkHandle,
@@ -449,8 +453,8 @@ async fn forward(
                     break;
                 }
             },
-            // Cancel-safe: the same future is polled in each iteration. This branch is needed because a hung master
-            // neither responds nor closes its streams.
+            // Switch to a new leader that ZooKeeper has announced. Waiting for the old stream to end is not enough,
+            // because a hung master never closes its streams. Cancel-safe: the same future is polled in each iteration.
             address = &mut successor => {
                 tracing::info!(leader = %address, "ZooKeeper announced a new leading master; reconnecting to it");
                 leader = Some(address.to_string());
@@ -615,7 +619,7 @@ mod tests {
         assert!(handle.outgoing.capacity() >= OUTGOING_MAX / 2);
     }
 
-    /// The attack: executors send large messages faster than the master takes them.
+    /// Simulates an attack on the agent's memory: executors send large messages faster than the master reads them.
     #[tokio::test]
     async fn bounds_queued_executor_messages() {
         let (outgoing, mut waiting) = mpsc::channel(OUTGOING_MAX);

@@ -43,7 +43,7 @@ pub(crate) struct Reading {
     pub(crate) usage: Usage,
     /// The task's eBPF counters; `None` if eBPF does not track it.
     pub(crate) kernel: Option<accounting::Usage>,
-    /// Cgroup and eBPF data combined in Mesos' format.
+    /// The task's resource usage in Mesos' format, built from its cgroup files and eBPF counters.
     pub(crate) statistics: v1::ResourceStatistics,
 }
 
@@ -80,7 +80,8 @@ impl Features {
         features
     }
 
-    /// Lists the features that are off, for API responses.
+    /// Lists the eBPF features that are disabled, each with the reason and with the fallback that the agent uses
+    /// instead.
     pub(crate) fn disabled(&self) -> Vec<FeatureOff> {
         let off = |(feature, reason): (&Feature, &String)| FeatureOff {
             name: feature.name().to_owned(),
@@ -143,7 +144,8 @@ impl Meter {
         Readings { tasks, features }
     }
 
-    /// Measures one task, if it is running. Also returns its recent denials, oldest first.
+    /// Measures one task, if it is running. Also returns the port and device accesses that eBPF recently denied to the
+    /// task, oldest first.
     pub(crate) fn one(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _turn = self.turn();
@@ -155,7 +157,8 @@ impl Meter {
         (Readings { tasks, features }, denials)
     }
 
-    /// Measures tasks with one eBPF lookup each, which suits a small number of tasks.
+    /// Measures the resource usage of `tasks`. Does a separate eBPF map lookup for each task, so use this only for a
+    /// small number of tasks.
     fn each(
         &self,
         containers: &Containerizer,

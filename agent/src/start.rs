@@ -154,8 +154,11 @@ impl From<LoopError> for AgentError {
     }
 }
 
-/// Runs an agent until `shutdown` resolves; an agent that leaves the cluster finishes leaving first. The main loop
-/// signals `heartbeat`. `ready` receives the listening address once the API is served, possibly before registration.
+/// Runs an agent until `shutdown` resolves. If the shutdown request makes the agent leave the cluster, returns only
+/// after the agent has left.
+///
+/// The event loop uses `heartbeat` to notify the service manager's watchdog. `ready` is called with the listening
+/// address once the API is served, which may be before the agent has registered with a master.
 ///
 /// # Errors
 /// See [`AgentError`].
@@ -173,7 +176,7 @@ pub async fn run(
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
-/// First stage: everything that does not touch containers.
+/// The result of the first startup stage, which does all preparation that does not involve containers.
 struct Prepared {
     clock: Clock,
     access: Access,

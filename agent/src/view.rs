@@ -25,7 +25,7 @@ use crate::meter::Metered;
 
 /// Maximum number of ended and acknowledged tasks in the history.
 const COMPLETED_TASKS_MAX: usize = 1_000;
-/// Memory limit for completed tasks.
+/// Maximum memory of the history of completed tasks, in bytes.
 const COMPLETED_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of ended executors in the history (Mesos: 150 per framework).
 const COMPLETED_EXECUTORS_MAX: usize = 150;
@@ -450,7 +450,8 @@ impl Entry {
         self.task.executor_id.clone().unwrap_or_else(own)
     }
 
-    /// Returns the synthetic executor of a command task.
+    /// Returns an executor entry for a command task, which has no real executor. The entry is built from the task's own
+    /// fields, because Mesos' API shows an executor for every task. Returns `None` if the task has a real executor.
     fn executor(&self) -> Option<Executor> {
         if self.task.executor_id.is_some() {
             return None;
@@ -503,7 +504,7 @@ fn metered(executor: &ExecutorView) -> Metered {
     let cpus = executor.resources.cpus().to_f64();
     Metered {
         framework: executor.framework_id.clone(),
-        // An executor's readings use the executor id as their task id.
+        // `Metered` has no field for an executor id, so the executor id goes into the field `task`.
         task: TaskId::new(executor.executor_id.as_str()),
         name: executor.info.name.clone().unwrap_or_default(),
         #[expect(
@@ -590,7 +591,8 @@ mod tests {
         assert_eq!(view.tasks().launched_tasks[0].statuses.len(), 1);
     }
 
-    /// The attack: tasks with large updates that end one after the other.
+    /// Simulates an attack on the agent's memory: many tasks send large status updates and then end, so that they fill
+    /// the history of completed tasks.
     #[test]
     fn history_is_bounded_in_bytes() {
         const LARGE: usize = 3 << 20;

@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use crate::schema::{Cardinality, Field, Kind, Message, Schema};
 
-/// Fields with higher numbers are Mezzo extensions. They are written in protobuf, where Mesos
-/// clients skip them, but not in JSON, where strict clients reject unknown fields.
+/// Highest field number of Mesos' own fields. Fields with higher numbers are Mezzo extensions. They are written in
+/// protobuf, where Mesos clients skip them, but not in JSON, where strict clients reject unknown fields.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
 /// Messages whose lists are written even if they are empty. The Mesos agent serializes these by

@@ -23,6 +23,8 @@ fn buffers() -> BufferSettings {
 /// fields and size. Responses are not checked, because a client trusts its server, and the server may be a newer
 /// release.
 pub trait FromWire: Sized {
+    /// Decodes a message from its protobuf encoding.
+    ///
     /// # Errors
     /// The bytes are not a valid message of this type.
     fn from_wire(bytes: &[u8]) -> Result<Self, DecodeError>;

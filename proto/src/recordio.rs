@@ -38,7 +38,7 @@ pub enum RecordError {
 /// The missing part of a truncated stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
-    /// The rest of the length prefix.
+    /// The stream ended inside a record's length prefix.
     Length,
     /// The number of missing record bytes.
     Bytes(usize),

@@ -115,8 +115,9 @@ fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
     (u32::from(refusal.http_code()), refusal.to_string())
 }
 
-/// Reads calls until the executor closes its side of the stream, or until `over` signals the end of the subscription.
-/// Events continue after the executor has closed its side, so an executor may just listen.
+/// Reads an executor's calls until the executor closes its side of the gRPC stream, or until `over` signals the end of
+/// the subscription. The agent keeps sending events after the executor has closed its side, so an executor that only
+/// receives events may close its side early.
 async fn read_calls(
     mut calls: Messages,
     api: Api,

@@ -53,7 +53,8 @@ fn refused(refusal: ExecutorRefusal) -> Refusal {
     Refusal { code, message: refusal.to_string() }
 }
 
-/// Builds the streaming response to SUBSCRIBE: events in RecordIO, one record per HTTP chunk, until either side closes.
+/// Builds the streaming response to SUBSCRIBE. The body contains the events in RecordIO framing, one record per HTTP
+/// chunk. The body ends when the agent or the executor closes the subscription.
 fn stream(subscription: Subscription, encoding: Encoding) -> Response {
     let records = executor::events(subscription).map(move |event| {
         Ok::<Bytes, std::convert::Infallible>(recordio::encode(&executor::encode(&event, encoding)))

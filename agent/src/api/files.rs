@@ -25,11 +25,12 @@ use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::source::Source;
 use crate::view::{Located, View};
 
-/// Bytes of a file per message: large enough to keep the overhead low, small enough to keep the latency low.
+/// Maximum number of file bytes in one response message: large enough to keep the overhead low, small enough to keep
+/// the latency low.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Minimum size of a hole in a sparse file that reads skip. While a task appends, the kernel can report freshly written
-/// data as a small hole.
+/// Reads skip a hole in a sparse file only if the hole has at least this many bytes. Smaller holes are not skipped,
+/// because the kernel can report freshly written data as a small hole while a task appends to the file.
 const HOLE_BYTES_MIN: u64 = 64 << 20;
 
 /// Failure to read a sandbox file.
@@ -180,8 +181,9 @@ impl Files {
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// Finds the sandbox directory of an executor's run (one container), or of its latest run. Looks under the current
-    /// agent id first, then under earlier ids.
+    /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
+    /// Sandbox paths contain the agent id, so this looks under the current agent id first, and then under the ids that
+    /// this agent had earlier.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,
@@ -228,7 +230,7 @@ pub(crate) struct Reader {
     /// Position in `source` that is reported to the caller as offset 0. It is non-zero if the task's output was rotated
     /// and the caller reads only the current file.
     base: u64,
-    /// Skips large holes, which can span terabytes.
+    /// True if the reader skips large holes in a sparse file. Such holes can span terabytes.
     skips_holes: bool,
     until: u64,
     followed: Option<Followed>,
@@ -431,7 +433,7 @@ mod tests {
         file.write_all(b"one").unwrap();
         fixture.put(TaskStage::Running);
         assert_eq!(listened.recv().await, Some(3));
-        // Only inotify can wake the follower here.
+        // The task's stage does not change here, so only inotify can wake the reader that follows the file.
         file.write_all(b"two").unwrap();
         assert_eq!(listened.recv().await, Some(6));
         file.write_all(b"three").unwrap();

@@ -66,7 +66,8 @@ impl Drop for OpenFile {
 mod tests {
     use super::*;
 
-    /// Regression test: 21,000 followers of one file kept an agent from starting tasks.
+    /// Regression test: 21,000 requests that followed one file (like `tail -f`) used up the agent's file descriptors,
+    /// so the agent could not start tasks.
     #[test]
     fn limits_open_files_per_principal() {
         let files = OpenFiles::new(1600);

@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(get("").await, (200, "0\n".into()));
         let lacking = (400, "Expecting 'duration=value' in query.\n".into());
         assert_eq!(get("?level=1").await, lacking);
-        // Logging is not initialized in tests.
+        // Setting the level fails with 501, because tests do not initialize logging.
         assert_eq!(get("?level=1&duration=5secs").await.0, 501);
     }
 
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(lacking, (400, sentence.into()));
         let subscribe = format!(r#"{{{ids},"type":"SUBSCRIBE","subscribe":{{}}}}"#);
         assert_eq!(call(&[JSON, ("Accept", "text/html")], &subscribe).await.0, 406);
-        // No event loop is running to receive the call.
+        // The call is valid, but fails with 503 because this test runs no event loop to receive it.
         assert_eq!(call(&[JSON], &subscribe).await, (503, "the agent is shutting down".into()));
     }
 

@@ -104,7 +104,8 @@ pub(super) async fn of_tasks(
         name: reading.of.name,
         role: reading.of.role,
         statistics: Some(reading.statistics),
-        // Denials are only collected when a single task is requested.
+        // `denials` lists the port and device accesses that eBPF denied to the task. The list is empty unless the
+        // request names a single task.
         denials: std::mem::take(&mut denials),
     };
     let tasks = tasks.into_iter().map(statistics).collect();
@@ -140,7 +141,7 @@ impl Filter {
         let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
         is(&self.container, of.container.as_str())
             && is(&self.framework, of.framework.as_str())
-            // `task` is the executor id if the container runs an executor.
+            // For the container of an executor, the field `task` holds the executor id.
             && is(&self.executor, of.task.as_str())
     }
 }

@@ -45,7 +45,8 @@ impl Files {
 
     pub(super) fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {
         let below = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
-            // `slaves/<agent>/frameworks/…`. The agent id is ignored, because the container id identifies the run.
+            // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore the agent id in it,
+            // because the container id is enough to identify the sandbox.
             Some(real) => {
                 let (slaves, rest) = real.strip_prefix('/')?.split_once('/')?;
                 let (_agent, rest) = rest.split_once('/')?;

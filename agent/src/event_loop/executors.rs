@@ -18,8 +18,8 @@ use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 /// Maximum number of queued events per executor, more than any single burst. A slower executor is disconnected and
 /// catches up when it resubscribes.
 const STREAM_EVENTS_MAX: usize = 1024;
-/// Maximum bytes of queued events per framework. Exceeds the burst of queued tasks that an executor gets when it
-/// subscribes.
+/// Maximum bytes of events that are queued for the executors of one framework. An executor receives all its queued
+/// tasks at once when it subscribes, and the limit leaves room for that burst.
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 /// Maximum bytes of queued events for all frameworks together.
 const EVENT_BYTES_MAX: usize = 256 << 20;
@@ -150,7 +150,8 @@ impl Drop for Subscription {
     }
 }
 
-/// The event loop's side of all executor streams and pending calls.
+/// The event loop's state for connected executors: the sending end of each executor's event stream, and the reply
+/// channel of each call that is not answered yet.
 #[derive(Debug)]
 pub(crate) struct Executors {
     streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
@@ -265,7 +266,8 @@ mod tests {
         (executors, subscription, stream, messages)
     }
 
-    /// The attack: a framework sends large messages to an executor that does not read.
+    /// Simulates an attack on the agent's memory: a framework sends large messages to an executor that does not read
+    /// them.
     #[tokio::test]
     async fn bounds_memory_of_unread_events() {
         let (mut executors, mut subscription, stream, _messages) = subscribed().await;

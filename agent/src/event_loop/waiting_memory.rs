@@ -9,7 +9,8 @@ use mezzo_types::FrameworkId;
 #[derive(Clone, Debug)]
 pub(crate) struct WaitingMemory(Arc<Mutex<FrameworkBudget>>);
 
-/// A message whose memory is counted until the connection has taken it.
+/// A queued outgoing message. Its size counts against its framework's memory limit until the connection takes the
+/// message from the queue.
 #[derive(Debug)]
 pub(crate) struct Waiting<T> {
     message: T,
@@ -25,7 +26,8 @@ struct Counted {
 }
 
 impl WaitingMemory {
-    /// Counts up to `max` bytes for all frameworks together, and up to `max_of_one` for each.
+    /// Creates a memory budget for queued messages: `max` bytes for all frameworks together, and `max_of_one` bytes for
+    /// each framework.
     pub(crate) fn new(max: usize, max_of_one: usize) -> Self {
         WaitingMemory(Arc::new(Mutex::new(FrameworkBudget::new(max, max_of_one))))
     }
@@ -54,7 +56,7 @@ impl WaitingMemory {
 }
 
 impl<T> Waiting<T> {
-    /// Wraps a message whose memory is limited elsewhere.
+    /// Wraps a message without counting its size against any framework's memory limit.
     pub(crate) fn uncounted(message: T) -> Self {
         Waiting { message, _memory: None }
     }

@@ -14,7 +14,7 @@ use crate::api::{endpoint, under};
 
 /// File in the work directory that holds the generated key for executor tokens.
 pub(crate) const EXECUTOR_KEY: &str = "executor-key";
-/// Key length, equal to the size of the signing digest.
+/// Length in bytes of the generated key that signs executor tokens. It equals the digest size of HMAC-SHA256.
 const KEY_BYTES: usize = 32;
 
 /// Invalid or inconsistent access flags.

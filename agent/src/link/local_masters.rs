@@ -20,11 +20,12 @@ use tower::service_fn;
 
 use crate::link::dial::dial;
 
-/// Time for a local master to accept a connection.
+/// Maximum time to wait for a master on this machine to accept a connection. The kernel reports the user that owns the
+/// master's socket only after the connection is accepted.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps tasks from impersonating a master on this machine: denies the masters' ports to tasks, and checks which user
-/// owns a master's socket. Cheap to clone.
+/// Keeps tasks from impersonating a master that runs on this machine. It forbids tasks to bind the ports of such
+/// masters, and checks which user owns a master's socket. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalMasters {
     /// The eBPF handle that denies the masters' ports to tasks.
@@ -108,8 +109,8 @@ impl LocalMasters {
             .map_err(|error| DialError::Connect(error.into()))?;
         self.check(&stream).await?;
         let mut stream = Some(TokioIo::new(stream));
-        // A tonic channel would reconnect without checking the socket's owner again, so the connector yields only this
-        // one connection.
+        // Give tonic a connector that returns the checked connection once and fails afterwards. Otherwise the tonic
+        // channel would reconnect by itself, without checking the owner of the new socket.
         let only = service_fn(move |_| {
             let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
             std::future::ready(stream.map_err(std::io::Error::from))

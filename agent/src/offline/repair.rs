@@ -51,7 +51,8 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
     Ok(report)
 }
 
-/// Drops invalid records and reconstructs missing data.
+/// Repairs the records that were salvaged from each column family: drops invalid records, and reconstructs missing data
+/// from other records. Adds each loss to `report`.
 fn repair_records(
     [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [Saved; 7],
     report: &mut RepairReport,

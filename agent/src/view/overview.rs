@@ -14,7 +14,7 @@ use super::{Entry, View};
 pub(crate) struct Overview {
     pub(crate) agent: v1::AgentInfo,
     pub(crate) registered: bool,
-    /// See [`View::drain`].
+    /// The agent's active drain request and its start time; see [`View::drain`].
     pub(crate) drain: Option<(v1::DrainConfig, i64)>,
     /// The agent's resources, with all operations applied.
     pub(crate) total: Resources,

@@ -57,7 +57,8 @@ pub struct Known {
     pub credentials: Option<Credentials>,
     /// Keys of trusted token issuers.
     pub keys: Option<TokenKeys>,
-    /// Checks the tokens that masters issue to the callers of an agent.
+    /// The key with which an agent verifies tokens. The leading master issues those tokens to callers of the agent's
+    /// API.
     pub agent_key: OwnAgentKey,
 }
 

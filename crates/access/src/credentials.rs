@@ -148,7 +148,8 @@ impl Credentials {
 }
 
 impl Shared {
-    /// Checks secrets until the queue is empty.
+    /// Verifies the queued secrets one at a time, and sends each result to the waiting callers. Returns when the queue
+    /// is empty.
     fn check_all(&self) {
         loop {
             let (principal, guess) = {

@@ -39,7 +39,8 @@ impl ExecutorTokens {
 
     /// Issues a token for an executor.
     pub fn mint(&self, claims: &ExecutorClaims) -> String {
-        // Three strings always serialize to JSON, and HMAC accepts a key of any length.
+        // Encoding cannot fail: the claims are three strings, which always serialize to JSON, and HMAC accepts a key of
+        // any length.
         encode(&Header::new(Algorithm::HS256), claims, &self.signs).unwrap_or_default()
     }
 

@@ -85,7 +85,8 @@ impl IdentityFlags {
 /// contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerKind {
-    /// Any master. Its address proves nothing: it may come from ZooKeeper, DNS or another master.
+    /// A master. Its certificate must contain the name that all masters share. The master's address is not checked,
+    /// because the address may come from an untrusted source: ZooKeeper, DNS or another master.
     Master,
     /// An agent. Its certificate must contain the host that the client connects to.
     Agent,
@@ -261,7 +262,7 @@ pub async fn connect_to_peer(
 /// The servers to which a client refuses to connect without encryption, because they would receive its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Secrecy {
-    /// Refuse no server: the client sends no secrets, or the connection is encrypted.
+    /// Connect to any server. No check is needed, because the client sends no secrets or the connection is encrypted.
     Needless,
     /// Refuse servers on this machine that an untrusted user runs.
     Local,

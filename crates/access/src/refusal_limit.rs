@@ -63,7 +63,8 @@ impl RefusalLimit {
         RefusalLimit { window_start: None, by_principal: BTreeMap::new() }
     }
 
-    /// Starts a new window if the current window has ended. Returns the usage of the ended window.
+    /// Starts a new time window of the log rate limit if the current window has ended. Returns each principal's log
+    /// usage in the ended window, or an empty map if the window continues.
     fn advance(&mut self, now: Instant) -> BTreeMap<String, Usage> {
         if self.window_start.is_some_and(|start| now.saturating_duration_since(start) < WINDOW) {
             return BTreeMap::new();
@@ -72,7 +73,8 @@ impl RefusalLimit {
         std::mem::take(&mut self.by_principal)
     }
 
-    /// Counts a line. Returns the number of the principal's suppressed lines, which is zero if this line may be logged.
+    /// Counts a log line of `bytes` bytes against the principal's limit. Returns 0 if the line may be logged. Otherwise
+    /// returns the number of the principal's lines that were suppressed in this time window, including this line.
     fn charge(&mut self, principal: &str, bytes: usize) -> u64 {
         let has_own_limit =
             self.by_principal.len() < PRINCIPALS_MAX || self.by_principal.contains_key(principal);

@@ -74,7 +74,7 @@ pub(crate) struct Material {
     ca_pem: Vec<u8>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
-    /// The server configuration; `None` without a certificate.
+    /// The rustls configuration for accepting TLS connections; `None` if this process has no certificate.
     #[cfg_attr(
         not(feature = "server"),
         expect(dead_code, reason = "clients need no server configuration")

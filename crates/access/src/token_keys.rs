@@ -50,7 +50,8 @@ impl TokenKeys {
         rules.set_audience(&[AUDIENCE]);
         let is_named = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
         let keys = self.0.keys.iter().filter(|key| is_named(&key.common.key_id));
-        // The library rejects keys whose type does not match the algorithm.
+        // Try each key. The key's type needs no check here, because the JWT library rejects a key that does not match
+        // the token's algorithm.
         let mut claims = keys.filter_map(|key| {
             let key = DecodingKey::from_jwk(key).ok()?;
             Some(decode::<Map<String, Value>>(token, &key, &rules).ok()?.claims)

@@ -29,7 +29,7 @@ struct Turn<C> {
     waiting: Vec<Guess<C>>,
 }
 
-/// A secret that has not been confirmed yet.
+/// A secret that waits to be verified, with the reply channels of all callers that sent this secret.
 #[derive(Debug)]
 pub(crate) struct Guess<C> {
     pub(crate) secret: String,
@@ -78,7 +78,8 @@ impl<C> VerificationQueue<C> {
         if waiting.len() > WAITING_MAX { waiting.pop() } else { None }
     }
 
-    /// Takes the next secret, with its principal.
+    /// Removes and returns the next secret to verify, with the principal that it was sent for. Principals take turns
+    /// (round-robin).
     pub(crate) fn pop(&mut self) -> Option<(Option<String>, Guess<C>)> {
         let mut turn = self.turns.pop_front()?;
         let guess = turn.waiting.remove(0);

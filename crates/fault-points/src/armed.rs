@@ -28,7 +28,7 @@ enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Trigger {
     action: Action,
-    /// The hit on which to act, counted from 1; `None` for every hit.
+    /// The action runs the n-th time that the fault point is reached, counted from 1. `None` means every time.
     at: Option<u32>,
 }
 
@@ -38,8 +38,8 @@ struct Plan {
     triggers: Vec<Vec<Trigger>>,
     passed: Vec<AtomicU32>,
     once: Option<PathBuf>,
-    /// File that records the points reached. Reopened for each write, because a forked child closes inherited
-    /// files.
+    /// File to which the name of each fault point is appended when the point is first reached. The file is reopened for
+    /// each write, because a forked child closes its inherited files.
     seen: Option<PathBuf>,
 }
 
@@ -68,7 +68,8 @@ pub fn arm() -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the variables to pass to a child daemon that starts with an empty environment.
+/// Returns the environment variables that configure fault points. Pass them to a child daemon that starts with an empty
+/// environment.
 pub fn variables() -> impl Iterator<Item = (&'static str, OsString)> {
     [ACTIONS, ONCE, SEEN].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
 }

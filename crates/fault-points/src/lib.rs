@@ -39,7 +39,7 @@ pub fn variables() -> impl Iterator<Item = (&'static str, std::ffi::OsString)> {
     std::iter::empty()
 }
 
-/// Does nothing without the `armed` feature. Called by `hit!`.
+/// Called by `hit!` when a fault point is reached. Does nothing, because the `armed` feature is disabled.
 #[cfg(not(feature = "armed"))]
 #[inline(always)]
 pub fn reached(_: usize) {}

@@ -13,7 +13,7 @@ const fn point(name: &'static str, when: &'static str) -> Point {
     Point { name, when }
 }
 
-/// All points, grouped by daemon and ordered by lifecycle.
+/// All fault points, grouped by daemon and listed in the order of the daemon's lifecycle.
 pub const POINTS: &[Point] = &[
     // The master: start.
     point("master.start.recovered", "the registry has been read and the log replayed"),

@@ -16,9 +16,11 @@ const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 pub(crate) struct Admitted {
     limiter: ConnectionLimiter,
     leave: Arc<Notify>,
-    /// Notified to close the connection even if it has requests.
+    /// Notified when this connection must close, even if it has requests in progress, because its principal has too
+    /// many connections.
     close: Arc<Notify>,
-    /// The key in the limiter's [`Shares`](crate::shares::Shares); `None` if authentication is not required.
+    /// This connection's key in [`Shares`](crate::shares::Shares), the table of connections by principal. `None` if
+    /// authentication is not required.
     share_key: Option<u64>,
     authenticated: Authenticated,
     activity: Mutex<Activity>,
@@ -28,11 +30,13 @@ pub(crate) struct Admitted {
 struct Activity {
     /// Number of requests whose response has not been sent in full.
     busy: usize,
-    /// The key in the limiter's eviction queue, while this connection can be evicted.
+    /// This connection's key in the queue of connections that may be closed at the connection limit (the eviction
+    /// queue). `None` while this connection is not in that queue.
     eviction_key: Option<u64>,
     /// Number of requests received so far.
     requests: u64,
-    /// The connection's task, while it waits for a request to end.
+    /// Wakes the connection's task when a request ends. Set while the task has stopped reading, because an
+    /// unauthenticated peer has too many open requests.
     reader: Option<Waker>,
 }
 
@@ -78,7 +82,8 @@ impl Admitted {
         Busy { admitted: Arc::clone(self) }
     }
 
-    /// Waits while an unauthenticated peer has too many open requests. `with_requests` polls again after an authentication.
+    /// Returns `Pending` while the peer is unauthenticated and has too many open requests. The task is woken when one
+    /// of those requests ends. If the peer authenticates instead, `with_requests` wakes the task.
     pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_unauthenticated() {
             let mut activity = self.activity();
@@ -125,7 +130,8 @@ impl Admitted {
         }
     }
 
-    /// Queues this connection for eviction as idle.
+    /// Marks this connection as idle by moving it to the end of the idle connections in the eviction queue. The server
+    /// closes idle connections when it reaches its connection limit.
     fn settle(&self, activity: &mut Activity) {
         self.stay(activity);
         let eviction_key =

@@ -32,7 +32,7 @@ pub(crate) struct Arrival {
 /// Reason why reading a body was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AbortReason {
-    /// A part did not arrive in time.
+    /// The next [`PART`] bytes of the body did not arrive before the timeout.
     Slow,
     /// The body had stalled, and another request needed its memory.
     Displaced,
@@ -46,7 +46,9 @@ impl Arrival {
         Arrival { budget, time, charge: Charge::default(), loan: None, since, part: 0, deadline }
     }
 
-    /// Resolves when the body is aborted. Poll this only while waiting for more bytes.
+    /// Resolves when reading the body must be aborted, because the body has timed out or another request has reclaimed
+    /// its memory. Poll this only while waiting for more bytes, because polling lets other requests reclaim that
+    /// memory.
     pub(crate) fn poll_given_up(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
         match &self.loan {
             Some(loan) if loan.poll_taken(context).is_ready() => {

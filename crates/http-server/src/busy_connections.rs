@@ -24,12 +24,14 @@ static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
 
-/// Exempts a connection from throttling. The server adds this to each request's extensions.
+/// A flag that exempts a connection from the limit on how many busy connections are polled at once. The server adds
+/// this flag to each request's extensions.
 #[derive(Debug, Clone, Default)]
 pub struct Priority(Arc<AtomicBool>);
 
 impl Priority {
-    /// Exempts a connection from throttling. `extensions` are those of any request on that connection.
+    /// Exempts a connection from the limit on how many busy connections are polled at once. `extensions` are the
+    /// extensions of any request on that connection.
     pub fn raise(extensions: &Extensions) {
         if let Some(Self(is_raised)) = extensions.get() {
             is_raised.store(true, Ordering::Relaxed);
@@ -41,8 +43,8 @@ impl Priority {
     }
 }
 
-/// Drives the future of a connection. After a poll that took long, the connection must get a permit before it is
-/// polled again.
+/// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime threads. After a
+/// poll of at least [`LONG_TURN`], the next poll needs a permit from a semaphore that all connections share.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,

@@ -136,7 +136,8 @@ impl Connection {
         HTTP2.starts_with(&self.reading.first[..self.reading.length])
     }
 
-    /// Updates the read deadline from the connection's state.
+    /// Updates the read timeout: stops it while a request is in progress, and starts the idle timeout once all requests
+    /// are answered.
     fn watch(&mut self) {
         let requests = self.admitted.requests();
         if self.admitted.is_busy() {

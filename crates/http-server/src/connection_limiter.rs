@@ -11,7 +11,8 @@ use crate::limits::REPORT_PAUSE;
 use crate::shares::Shares;
 use crate::web_pages::PageRefusal;
 
-/// The active connections of a principal are never evicted while they are at most the connection limit divided by this number.
+/// Divisor of the connection limit. Each principal may keep `limit / PROTECTED_SHARE` active connections, which are
+/// never closed to make room for new connections.
 const PROTECTED_SHARE: usize = 16;
 
 /// Counts and limits the connections of one port. Clones share the state.
@@ -23,7 +24,8 @@ pub struct ConnectionLimiter {
 #[derive(Debug)]
 struct Shared {
     limit: usize,
-    /// Evicts unauthenticated connections first if true.
+    /// True if the port requires authentication. At the connection limit, unauthenticated connections are then closed
+    /// first.
     needs_authentication: bool,
     table: Mutex<Table>,
     open: AtomicUsize,
@@ -44,8 +46,9 @@ struct Table {
 impl ConnectionLimiter {
     /// Creates a limiter for `limit` concurrent connections.
     ///
-    /// Set `needs_authentication` if all essential streams require authentication. Unauthenticated connections
-    /// are then evicted first, even with active requests, which a caller could keep open indefinitely.
+    /// Set `needs_authentication` if every client that needs a long-lived stream must authenticate. At the limit,
+    /// unauthenticated connections are then closed first, even if they have requests in progress. Otherwise an
+    /// anonymous caller could keep its connections by never finishing its requests.
     pub fn new(limit: usize, needs_authentication: bool) -> ConnectionLimiter {
         let shared = Shared {
             limit,
@@ -79,10 +82,13 @@ impl ConnectionLimiter {
         self.shared.overdue.load(Ordering::Relaxed)
     }
 
-    /// Admits a connection. At the limit, evicts the oldest unauthenticated connection (if authentication is
-    /// required) or else the longest idle connection, or else a connection of the principal with the most connections.
-    /// The limit is therefore briefly exceeded. Returns `None` if no
-    /// connection can be evicted.
+    /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
+    /// 1. the oldest unauthenticated connection, if authentication is required;
+    /// 2. the connection that has been idle longest;
+    /// 3. a connection of the principal with the most connections.
+    ///
+    /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns `None` if no connection
+    /// can be evicted.
     pub(crate) fn admit(&self) -> Option<Arc<Admitted>> {
         let limit = self.shared.limit;
         // An evicted connection stays open if a request arrives at that moment, so the number of connections can
@@ -97,7 +103,8 @@ impl ConnectionLimiter {
         Some(Admitted::new(self.clone()))
     }
 
-    /// Evicts a connection. Returns `false` if no connection can be evicted.
+    /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
+    /// closed.
     pub(crate) fn displace(&self) -> bool {
         let first = self.eviction_queue(EvictionQueue::take_first);
         let protected = (self.shared.limit / PROTECTED_SHARE).max(1);

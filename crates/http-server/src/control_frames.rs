@@ -17,7 +17,7 @@ use crate::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WINDOW_UPD
 /// Number of control frames that a peer may send in one burst.
 const BURST: u64 = 1000;
 
-/// Number of frames added to the allowance each second.
+/// Number of control frames that a peer may send per second, in addition to the frames that it earns by receiving data.
 const PER_SECOND: u64 = 100;
 
 /// For every this many bytes sent to the peer, the peer may send one more control frame. A ping acknowledgement has
@@ -28,10 +28,10 @@ const BYTES_PER_FRAME: u64 = 64;
 /// has 16 bytes and causes two updates.
 const BYTES_PER_UPDATE: u64 = 8;
 
-/// Maximum allowance that a connection can accumulate.
+/// Maximum number of unused control frames that a peer can save up for a later burst.
 const SAVED_MAX: u64 = 10_000;
 
-/// Number of window updates that the peer may send for each request without using its allowance.
+/// Number of WINDOW_UPDATE frames per request that do not count against the peer's rate limit for control frames.
 const UPDATES_PER_REQUEST: u64 = 2;
 
 /// Counts the control frames of one connection.
@@ -45,7 +45,7 @@ pub(crate) struct ControlFrames {
     /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
     /// [`BYTES_PER_FRAME`] bytes.
     sent: u64,
-    /// The time up to which `allowed` has been refilled.
+    /// The time up to which the peer has been credited with its [`PER_SECOND`] control frames per second.
     since: Instant,
 }
 
@@ -60,7 +60,8 @@ impl ControlFrames {
         }
     }
 
-    /// Records that `bytes` bytes were sent to the peer, which raises the peer's allowance.
+    /// Records that `bytes` bytes were sent to the peer. The more bytes a peer receives, the more control frames it may
+    /// send.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.sent = self.sent.saturating_add(bytes as u64);
         self.allow_updates(bytes as u64 / BYTES_PER_UPDATE);
@@ -92,7 +93,7 @@ impl ControlFrames {
         self.allowed_updates = self.allowed_updates.saturating_add(count).min(SAVED_MAX);
     }
 
-    /// Takes one frame from the allowance. Returns `false` if the allowance is used up.
+    /// Counts one control frame against the peer's rate limit. Returns `false` if the peer has exceeded the limit.
     fn take(&mut self, now: Instant) -> bool {
         if self.allowed == 0 {
             let seconds = now.duration_since(self.since).as_secs();

@@ -29,7 +29,8 @@ fn takes_one_message(path: &str) -> bool {
     path.starts_with("/mezzo.v1.") && !path.ends_with("/Connect")
 }
 
-/// A body that fails if the first message or a partial message times out, or if the memory budget is exhausted.
+/// A gRPC request body that enforces time and memory limits. Reading fails if the first message does not arrive in
+/// time, if a later message starts but does not finish in time, or if the memory budget is exhausted.
 #[derive(Debug)]
 pub(crate) struct Frames<B = Incoming> {
     body: B,
@@ -62,7 +63,7 @@ impl Arrived {
     }
 }
 
-/// The position in the current message.
+/// Tracks how much of the current gRPC message has arrived.
 #[derive(Debug, Default)]
 struct Progress {
     header: [u8; PREFIX_BYTES],
@@ -284,7 +285,8 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_stream_releases_memory_to_other_requests() {
-        // First a complete message, then only a message header.
+        // Test two streams that wait for data. One stream has delivered a complete message. The other stream has
+        // delivered only the length prefix of a message.
         let announced = [&[0][..], &900_000_u32.to_be_bytes()].concat();
         for (parts, is_given_up) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);

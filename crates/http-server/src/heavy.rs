@@ -15,7 +15,8 @@ const LARGE_BODY: usize = 1024 * 1024;
 static LARGE_BODIES: HeavyWork = HeavyWork::new();
 
 tokio::task_local! {
-    /// The connection whose request is being answered.
+    /// The connection of the request that the current task is handling. CPU-intensive work counts against the limits of
+    /// this connection.
     static CONNECTION: Connection;
 }
 
@@ -23,15 +24,16 @@ tokio::task_local! {
 static PRINCIPALS: LazyLock<Mutex<HashMap<Arc<str>, Arc<Semaphore>>>> =
     LazyLock::new(Mutex::default);
 
-/// State shared by the requests of one connection.
+/// The state that limits the CPU-intensive work of one connection. All requests of the connection share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     turn: Arc<Semaphore>,
     authenticated: Authenticated,
 }
 
-/// A pool for one kind of CPU-intensive work, limited to half of the CPUs. A connection may use one slot. A
-/// principal may use half of the slots, because a client can open any number of connections.
+/// Limits how many jobs of one kind of CPU-intensive work run at once. There is one slot for every two CPUs, and each
+/// job takes a slot. A connection may use one slot at a time. A principal may use at most half of the slots, because a
+/// client could otherwise take all slots by opening more connections.
 #[derive(Debug)]
 pub struct HeavyWork {
     places: LazyLock<Semaphore>,
@@ -54,8 +56,8 @@ impl HeavyWork {
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // Acquire the permits of the connection and the principal first, so that each connection has only one entry
-        // in the shared queue.
+        // Wait for the per-connection and per-principal limits before waiting for a slot. Each connection then has at
+        // most one job in the queue for slots, which all connections share.
         let turn = wait_for_turn().await;
         // `acquire` cannot fail, because the semaphore is never closed.
         let place = self.places.acquire().await.ok();
@@ -79,7 +81,8 @@ impl Connection {
         Self { turn: Arc::new(Semaphore::new(1)), authenticated }
     }
 
-    /// Runs `answer`, the handler of a request, so that any heavy work in it counts against this connection's limits.
+    /// Runs `answer`, the handler of a request. Any [`HeavyWork`] job that the handler starts counts against the
+    /// concurrency limits of this connection and its principal.
     pub(crate) async fn answering<F: Future>(self, answer: F) -> F::Output {
         CONNECTION.scope(self, answer).await
     }
@@ -93,7 +96,8 @@ struct Turn {
     _of_principal: Option<OwnedSemaphorePermit>,
 }
 
-/// Acquires the permits of this request's connection and principal. Returns `None` outside a request.
+/// Waits until the current request's connection and principal may start another CPU-intensive job, and returns their
+/// semaphore permits. Returns `None` if the current task is not handling a request.
 async fn wait_for_turn() -> Option<Turn> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // Acquiring cannot fail, because the semaphores are never closed.
@@ -113,8 +117,8 @@ fn places_of(principal: &Arc<str>) -> Arc<Semaphore> {
     Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(part_of_processors(4)))))
 }
 
-/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is kept until
-/// parsing ends, even if the client disconnects, because the memory is in use until then.
+/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is the guard that
+/// reserves the body's memory. The guard is dropped only when parsing ends, even if the client disconnects earlier.
 pub(crate) async fn parse<B, T>(
     body: B,
     held: impl Send + 'static,

@@ -16,26 +16,28 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
 use crate::budget::{Budget, Busy, Charge};
 
-/// Age after which an unfinished response counts as slow.
+/// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
+/// memory.
 const FAST: Duration = Duration::from_secs(10);
 
 /// The responses in progress, shared by all clones.
 #[derive(Debug, Clone)]
 pub struct Leases {
     alive: Arc<Mutex<Vec<Weak<Lease>>>>,
-    /// Maximum total bytes that slow responses may hold.
+    /// Maximum total memory, in bytes, of the responses that have been in progress for longer than [`FAST`].
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct Lease {
-    /// The unsent chunks; `None` after the lease is revoked.
+    /// The chunks of the response that are not sent yet. `None` after the server has aborted the response to free its
+    /// memory.
     parts: Mutex<Option<VecDeque<Bytes>>>,
     left: AtomicUsize,
     begun: Instant,
 }
 
-/// The error that aborts a response whose lease was revoked.
+/// The error that aborts a response because the peer reads too slowly and the server needs the response's memory.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("the response was aborted to free memory because the peer read too slowly")]
 struct LeaseRevoked;

@@ -19,7 +19,7 @@ use crate::frames::{Arrived, PREFIX_BYTES};
 /// Size limit of requests to the reflection and health services, which tonic reads itself. They contain only a name.
 pub const SMALL_MESSAGE_BYTES: usize = 4096;
 
-/// A request body on its way past tonic, in the request's extensions.
+/// A request body that was moved into the request's extensions, so that the handler can read the body instead of tonic.
 #[derive(Clone)]
 struct Detached(Arc<Mutex<Body>>);
 
@@ -39,7 +39,7 @@ pub struct Messages {
     limit_bytes: usize,
     /// The unread part of the last HTTP/2 frame.
     received: Bytes,
-    /// The prefix or the message that is arriving.
+    /// The bytes received so far of the current gRPC message, or of its length prefix while the prefix is incomplete.
     part: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,

@@ -24,7 +24,8 @@ const BEGIN_PER_TURN: usize = 16;
 
 type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// An executor that queues hyper's new requests. Clones share the queue.
+/// A hyper `Executor` that puts the future of each new request into a queue instead of spawning a task. Clones share
+/// the queue.
 #[derive(Clone, Default)]
 pub(crate) struct NewRequests(Arc<Mutex<VecDeque<Request>>>);
 
@@ -56,8 +57,8 @@ impl<S: Fn() -> bool> Requests<S> {
     fn poll(&mut self, context: &mut Context<'_>, allowed: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
-            // Check for authentication each time: the request that was started last may have authenticated the
-            // connection.
+            // Limit the concurrent requests of an unauthenticated connection. Check this in every iteration, because
+            // the request that was just started may have authenticated the connection.
             if self.running.len() >= UNAUTHENTICATED_REQUESTS && (self.is_unauthenticated)() {
                 return;
             }

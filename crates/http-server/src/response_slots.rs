@@ -20,7 +20,7 @@ use crate::limits::ANSWERS;
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseSlots(Arc<Semaphore>);
 
-/// The slot of a request, set once acquired.
+/// A request's semaphore permit to prepare its response. Empty until the request has acquired the permit.
 type Slot = OnceLock<Option<OwnedSemaphorePermit>>;
 
 impl ResponseSlots {
@@ -28,7 +28,8 @@ impl ResponseSlots {
         ResponseSlots(Arc::new(Semaphore::new(ANSWERS)))
     }
 
-    /// Runs `answer`. The request holds a slot from the end of its body until the response starts.
+    /// Runs the handler `answer` on `request`, and limits how many responses the connection prepares at once. The
+    /// request holds a semaphore permit (a slot) from the end of its body until its response starts.
     pub(crate) async fn answering<F: Future>(
         self,
         request: Request<Body>,
@@ -50,13 +51,14 @@ impl ResponseSlots {
     }
 }
 
-/// A request body that reports its end only after the request has acquired a slot.
+/// A request body that delays its end until the request has a slot, which is a semaphore permit to prepare a response.
+/// A handler that reads the whole body therefore waits while its connection prepares too many responses.
 struct Arriving {
     body: Body,
     has_ended: bool,
     slots: PollSemaphore,
-    /// The request's slot, which is dropped when the response starts. Body data that arrives later belongs to a
-    /// streaming call, which needs no slot.
+    /// Storage for the request's permit to prepare a response. The storage is dropped when the response starts. A body
+    /// that is still arriving then belongs to a streaming call, which needs no permit.
     slot: Weak<Slot>,
 }
 

@@ -88,7 +88,8 @@ pub async fn serve(
         };
         has_failed = false;
         let Some(admitted) = limiter.admit() else {
-            // Best effort: send the response only if the socket accepts it without waiting.
+            // Tell the peer that the connection limit is reached (503). This is best effort: the response is dropped if
+            // the socket cannot take it without waiting.
             let _ = stream.try_write(FULL);
             continue;
         };

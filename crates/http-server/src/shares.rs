@@ -6,10 +6,12 @@ use std::sync::Arc;
 use mezzo_access::Authenticated;
 use tokio::sync::Notify;
 
-/// All connections of a port, by principal. Each has a key, which grows with time, and a notifier that closes it.
+/// All connections of a port, grouped by principal. Each connection is stored as a notifier that closes it, under a
+/// sequence number that is higher for newer connections.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
-    /// Connections whose principal has not been looked up yet. The lookup waits until the port is full.
+    /// Connections that are not in `by_principal` yet. Authenticated connections are moved there only when the server
+    /// must choose a connection to close.
     unsorted: BTreeMap<u64, (Authenticated, Arc<Notify>)>,
     by_principal: HashMap<Arc<str>, BTreeMap<u64, Arc<Notify>>>,
     next: u64,

@@ -24,7 +24,8 @@ pub(crate) struct Lent {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// Each charge with the waker of the body's reader, longest wait first.
+    /// The memory reservation of each body that waits for data, with the waker of the task that reads the body. The
+    /// body that has waited longest comes first.
     charges: BTreeMap<Key, (Charge, Waker)>,
     next: u64,
 }

@@ -20,8 +20,8 @@ use crate::connection_limiter::is_due;
 /// sent.
 pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
-/// Additional memory of a request from its first poll until its response starts, mostly for reading and
-/// dispatching it.
+/// Estimated memory that a request takes while its handler runs, in addition to [`STREAM_BYTES`]. It is counted from
+/// the request's first poll until its response starts.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
 /// Maximum number of `Counted` values that a single response holds at once: one for its stream, one for the whole
@@ -51,7 +51,8 @@ impl Shared {
         self.total.load(Ordering::Relaxed) > self.next_look.load(Ordering::Relaxed)
     }
 
-    /// Returns the total of unread bytes at which to look again for connections to close.
+    /// Returns the threshold of total unread bytes at which the server next scans for connections to close. The
+    /// threshold is the limit, or slightly more than the current total if the total already exceeds the limit.
     fn look_after(&self) -> usize {
         let total = self.total.load(Ordering::Relaxed);
         if total > self.limit { total + self.limit / 16 } else { self.limit }

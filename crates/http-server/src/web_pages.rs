@@ -141,7 +141,8 @@ fn changes_by_get<B>(request: &Request<B>) -> bool {
         && query_value(uri.query(), "level").is_some()
 }
 
-/// Returns whether `host` reaches the browser's own machine although browsers do not treat it as loopback.
+/// Returns whether `host` is an address such as `0.0.0.0` or `[::ffff:127.0.0.1]`. These addresses reach the browser's
+/// own machine, but browsers do not treat them as loopback addresses.
 fn is_loopback_alias(host: &str) -> bool {
     let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() else { return false };
     let canonical = address.to_canonical();

@@ -67,7 +67,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
     }
 }
 
-/// Applies policies until the stream ends.
+/// Watches the authorizer plugin, and publishes each valid set of ACLs that the plugin sends through `sender`. Returns
+/// when the plugin's stream ends.
 async fn listen(
     channel: &Channel,
     sender: &watch::Sender<Arc<Acls>>,

@@ -50,7 +50,8 @@ pub struct StateFamilies {
     /// The column families that make up the state. All nodes must list the same families in the same order. A
     /// newer release may append families, but must leave them empty until all nodes have them.
     pub families: Vec<&'static str>,
-    /// Family (one of `families`) and key of the applied index, 8 bytes big-endian. A missing record means zero.
+    /// The column family and the key under which the application stores the index of its last applied entry. The column
+    /// family must be one of `families`. The value has 8 bytes, big-endian. A missing record means zero.
     pub applied: (&'static str, &'static [u8]),
 }
 
@@ -71,12 +72,12 @@ pub struct Config {
     /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new id. Under
     /// its old id it could vote twice in one term, because it has forgotten its votes.
     pub node_id: u64,
-    /// The initial members of a new group, including this node; identical on all founders. Empty for a node
-    /// that joins an existing group. Sets the members only if the store has no log yet.
+    /// The initial members of a new group, including this node; identical on all initial members. Empty for a node that
+    /// joins an existing group. Sets the members only if the store has no log yet.
     pub founders: Vec<u64>,
-    /// Optional bootstrap data, such as the founders' addresses in id order. It must be identical on all founders.
-    /// Until the group has an id, founders with different data reject each other, so that two new groups with mixed-up
-    /// addresses cannot merge. The data can be changed while the log is empty.
+    /// Optional bootstrap data, such as the initial members' addresses in id order. It must be identical on all initial
+    /// members. Until the group has an id, initial members with different data reject each other, so that two new
+    /// groups with mixed-up addresses cannot merge. The data can be changed while the log is empty.
     pub founding: Vec<u8>,
     /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node group. Unapplied
     /// entries are always kept.
@@ -103,7 +104,7 @@ pub struct Config {
     /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
     /// [`service`](crate::grpc::service) runs.
     pub authorization: Option<HeaderValue>,
-    /// The group id to use if this node founds the group.
+    /// The id that a new raft group gets if this node is its first leader.
     pub group_if_founded: GroupId,
 }
 

@@ -36,8 +36,8 @@ impl Dispatcher {
     pub fn dispatch(&mut self, effect: Effect) {
         match effect {
             Effect::Tell(event) => {
-                // The node blocks until the application has handled `Restoring`, so that event must be flushed
-                // immediately.
+                // Send `Restoring` to the application immediately instead of buffering it. The raft node blocks until
+                // the application has handled that event.
                 let is_question = matches!(event, LogEvent::Restoring { .. });
                 self.told_bytes += bytes_of(&event);
                 self.told.push(event);
@@ -99,8 +99,8 @@ impl Dispatcher {
         }
     }
 
-    /// Drops the transport, joins the snapshot threads, and returns the event sender. The threads stop at their
-    /// next frame because the queue is closed.
+    /// Shuts down the dispatcher: drops the transport, joins the threads that send snapshots, and returns the event
+    /// sender. Those threads stop before their next frame, because the log's input queue is already closed.
     pub fn end(self) -> EventSender {
         let Self { events, mut told, transport, senders, .. } = self;
         events.send(told.drain(..));

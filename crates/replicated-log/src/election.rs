@@ -7,18 +7,21 @@
 
 use crate::random::Random;
 
-/// A tick count that is never reached.
+/// A number of ticks that is too large to ever elapse. It is used as raft's own election timeout, to disable that
+/// timeout.
 pub(crate) const NEVER: usize = 1 << 40;
 
-/// The election timer, with an optional early campaign.
+/// The timer that decides when this node starts a raft election (campaigns). It fires after a random election timeout,
+/// or earlier if an early campaign was scheduled.
 #[derive(Debug)]
 pub(crate) struct Election {
     random: Random,
     base_ticks: usize,
     timeout_ticks: usize,
-    /// The term that the timeout was drawn for.
+    /// The raft term in which `timeout_ticks` was chosen. Each new term gets a new random timeout.
     term: u64,
-    /// Ticks until an early campaign, if one is scheduled. The node campaigns then only if it still has no leader.
+    /// Ticks until this node starts an election without waiting for the full election timeout, if such an early
+    /// election is scheduled. The election starts only if the node still has no leader by then.
     hurried_ticks: Option<usize>,
     timeouts_without_leader: u32,
 }
@@ -68,7 +71,7 @@ impl Election {
         self.timeouts_without_leader = 0;
     }
 
-    /// Counts a timeout and draws the next one.
+    /// Records that the election timeout has expired, and chooses a new random timeout.
     pub fn restart(&mut self) {
         self.timeouts_without_leader = self.timeouts_without_leader.saturating_add(1);
         self.draw();

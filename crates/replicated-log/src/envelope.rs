@@ -11,7 +11,8 @@ const SNAPSHOT: u64 = 9;
 /// payload takes at least five bytes.
 const MAX_ENTRIES: usize = 1 << 20;
 
-/// Returns the reason for rejecting a message without decoding it, if any.
+/// Scans an encoded raft message without decoding it. Returns the reason for rejecting the message, or `None` if it may
+/// be decoded.
 pub(crate) fn fault_of(message: &[u8]) -> Option<&'static str> {
     let mut rest = message;
     let mut entries = 0;

@@ -144,7 +144,8 @@ pub enum MessageError {
     )]
     Misattributed { from: u64, sender: u64 },
 
-    /// Decoding would take far more memory than a valid message does.
+    /// The message was not decoded, because it contains a snapshot or too many entries. Decoding it could take far more
+    /// memory than any valid message.
     #[error("rejected a raft message from node {sender:?} without decoding it: {what}")]
     Oversized { sender: Option<u64>, what: &'static str },
 

@@ -62,7 +62,8 @@ pub struct StateHold {
 }
 
 impl StateHold {
-    /// Returns a hold and a function that waits for its release. The function fails if the hold is dropped.
+    /// Returns a new [`StateHold`], and a function that blocks until the application releases that hold. The function
+    /// fails if the hold is dropped without being released.
     pub(crate) fn new() -> (Self, impl FnOnce() -> Result<(), ()>) {
         let (released, receiver) = mpsc::channel();
         (Self { released }, move || receiver.recv().map_err(|_| ()))
@@ -113,7 +114,8 @@ pub enum DropReason {
     /// Leadership can be transferred only to an active voter.
     #[error("the node cannot become the leader: it is not a voter, or is not responding")]
     CannotLead,
-    /// The log was started without [`Config::state`](crate::Config::state).
+    /// A node cannot be added, because the log was started without [`Config::state`](crate::Config::state) and so
+    /// cannot send snapshots.
     #[error("the log cannot send snapshots to new nodes because Config::state is not set")]
     StateUnknown,
 }

@@ -43,7 +43,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether an event of this size must wait. An oversized event waits until the queue is empty.
+    /// Returns whether the queue is too full for an event of `bytes` bytes. An empty queue accepts any event, even an
+    /// event that exceeds the byte limit.
     fn is_full_for(&self, bytes: usize) -> bool {
         !self.events.is_empty() && (self.events.len() >= EVENTS || self.bytes + bytes > EVENT_BYTES)
     }
@@ -70,7 +71,7 @@ impl Channel {
         }
     }
 
-    /// Wakes a blocked sender after events were removed.
+    /// Wakes the log's thread if it is waiting for space in the channel. Call this after removing events.
     fn free(&self, mut state: MutexGuard<'_, State>) {
         let is_awaited = std::mem::take(&mut state.is_full);
         drop(state);

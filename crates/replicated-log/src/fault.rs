@@ -28,7 +28,8 @@ mod armed {
         });
     }
 
-    /// Sets the observer that is called for every step on this thread.
+    /// Sets a callback that runs whenever this thread reaches a named crash point (a call to `step`). `None` removes
+    /// the callback.
     pub fn on_step(observer: Option<Observer>) {
         OBSERVER.set(observer);
     }

@@ -40,10 +40,10 @@ const REST: u8 = 4;
 pub(crate) struct Header {
     pub recipient: Recipient,
     pub group: GroupId,
-    /// Index and term of the last entry in the state, and the members.
+    /// The index and term of the last log entry that the snapshot includes, and the members of the group.
     pub metadata: SnapshotMetadata,
-    /// Index of the last membership change that is included in the member list of `metadata`. May exceed
-    /// `metadata.index`.
+    /// Index of the log entry with the last membership change that `metadata` reflects. This may exceed
+    /// `metadata.index`, because the log applies membership changes itself while the application may lag behind.
     pub conf_index: u64,
     pub families: Vec<String>,
 }
@@ -57,7 +57,7 @@ pub(crate) enum Frame<'a> {
     End { records: u64, digest: [u8; 32] },
 }
 
-/// Iterates over the records of a frame as (family index, key, value).
+/// Iterates over the records of a frame as (column family index, key, value).
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Records<'a> {
     rest: &'a [u8],
@@ -245,8 +245,8 @@ mod tests {
         for frame in [header().encode(), frame, end(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
-                    // A frame that is truncated between two family names or before its first record still decodes. The
-                    // snapshot's checksum detects that truncation.
+                    // A frame that is truncated between two column family names or before its first record still
+                    // decodes. The snapshot's checksum detects that truncation.
                     Ok(Frame::Records(mut read)) => {
                         assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
                     }

@@ -74,7 +74,8 @@ pub struct Node {
     /// The leader that was announced in the last `NotLeader` event.
     told_leader: Option<u64>,
     told_removed: bool,
-    /// The term in which this node has proposed an id for the group.
+    /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
+    /// second proposal in the same term.
     founding: Option<u64>,
     /// Index of the last entry that was delivered to the application or is already part of the application's state.
     delivered: u64,
@@ -192,9 +193,10 @@ impl Node {
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
         if is_vote_new {
-            // Hold back all messages until the new term and vote are synced. A sole voter becomes leader within one
-            // `Ready`, and raft would send the new term's entries to a learner before the term is durable. After a
-            // crash the node could then lead in the same term again.
+            // Hold back all messages until the new term and vote are synced to disk. Raft does not ensure this for a
+            // sole voter: that voter becomes the leader within one `Ready`, and would send entries of the new term to a
+            // learner before the term is durable. After a crash, the node could then lead a second time in the same
+            // term.
             synced_messages.append(&mut messages);
         }
         self.post(messages, emit);
@@ -300,7 +302,7 @@ impl Node {
         self.raw.store().check_invariants();
     }
 
-    /// Makes the node a follower of a higher term, as a message of another leader would.
+    /// Makes this node a follower in the next term, as if it had received a message from a newer leader.
     #[cfg(test)]
     pub fn depose(&mut self) {
         let term = self.raw.raft.term + 1;

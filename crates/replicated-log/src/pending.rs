@@ -41,7 +41,8 @@ impl Pending {
         None
     }
 
-    /// Removes and returns the tokens of proposals that a snapshot up to `index` may or may not contain.
+    /// Removes the proposals with a log index up to `index`, and returns their tokens. Use this when their outcome
+    /// cannot be known, for example because a snapshot has replaced those log entries.
     pub fn forget_to(&mut self, index: u64) -> Vec<u64> {
         let (gone, kept) =
             self.proposals.drain(..).partition::<Vec<_>, _>(|proposed| proposed.index <= index);

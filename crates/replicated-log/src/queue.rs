@@ -199,7 +199,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Queues the outcome of a snapshot transfer, at most one per node at a time. Ignored if the log has stopped.
+    /// Queues the outcome of a snapshot transfer for the log's thread. `is_whole` is true if the whole snapshot was
+    /// sent. Does nothing if the log has stopped. These outcomes need no queue limit, because each node has at most one
+    /// transfer at a time.
     pub fn state_sent(&self, recipient: Recipient, is_whole: bool) {
         let mut state = self.state();
         if !state.closed {
@@ -224,8 +226,8 @@ impl Queue {
         state.applied = state.applied.max(Some(index));
     }
 
-    /// Waits for work and takes all queued inputs, with proposals up to [`ROUND_BYTES`]. Returns empty work
-    /// after the timeout `patience`, and `None` once the queue is closed.
+    /// Waits for inputs, and then takes all queued inputs, but only about [`ROUND_BYTES`] of proposals. Returns an
+    /// empty [`Work`] if no input arrives within `patience`. Returns `None` once the queue is closed.
     pub fn take(&self, patience: Option<Duration>) -> Option<Work> {
         let mut state = self.state();
         let idle = |state: &mut State| state.is_idle() && !state.closed;

@@ -12,7 +12,7 @@ const STATE: &str = "log_state";
 /// Column family of raft `Entry` values. The key is the index, 8 bytes big-endian, so keys sort in log order.
 const ENTRIES: &str = "log_entries";
 
-/// The families that a store needs to hold a log, for its [`Layout`](mezzo_store::Layout).
+/// The column families that a store needs to hold a log, for its [`Layout`](mezzo_store::Layout).
 pub const FAMILIES: [&str; 2] = [STATE, ENTRIES];
 
 /// Term, vote and commit index. The commit index may lag, because it is saved only with the next write.
@@ -21,7 +21,8 @@ pub(crate) const HARD_STATE: &[u8] = b"hard_state";
 /// The members of the group; empty on a node that is waiting to join.
 pub(crate) const CONF_STATE: &[u8] = b"conf_state";
 
-/// Index of the last membership change in `conf_state`, 8 bytes big-endian. A missing record means zero.
+/// Key of the log index of the last membership change that the stored member list (`conf_state`) includes. The value
+/// has 8 bytes, big-endian. A missing record means zero.
 pub(crate) const CONF_INDEX: &[u8] = b"conf_index";
 
 /// The snapshot metadata: index and term of the last compacted entry (initially zero), and the members at that
@@ -34,14 +35,16 @@ pub(crate) const NODE: &[u8] = b"node";
 /// The id of the group, 16 bytes. Missing until the node has learnt it.
 pub(crate) const GROUP: &[u8] = b"group";
 
-/// The sorted ids of the founders, 8 bytes big-endian each. Present only if there were several founders.
+/// Key of the sorted ids of the group's initial members, 8 bytes big-endian each. The record exists only if the group
+/// started with several members.
 pub(crate) const FOUNDERS: &[u8] = b"founders";
 
-/// Hash of the founders, 32 bytes. Not written if this node founded the group alone or joined it.
+/// Key of the hash of the group's initial members, 32 bytes. The record is not written if this node started the group
+/// alone or joined it later.
 pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 
-/// Key prefix for nodes known to belong to the group, followed by the node id (8 bytes big-endian). The value
-/// is empty.
+/// Key prefix of the records that mark a node as a known member of the group. The prefix is followed by the node id (8
+/// bytes big-endian). The value is empty.
 pub(crate) const MET: &[u8] = b"met/";
 
 /// Index and term of the first log position in a group with several initial members. No entry is stored at this index:
@@ -69,7 +72,8 @@ pub(crate) struct StateRecords {
     pub conf_index: u64,
     pub node: Option<u64>,
     pub group: Option<GroupId>,
-    /// The founders; empty if a single node founded the group or this node joined later.
+    /// The ids of the group's initial members. Empty if the group started with a single node, or if this node joined
+    /// later.
     pub founders: Vec<u64>,
     pub founding: Option<FoundingTag>,
 }

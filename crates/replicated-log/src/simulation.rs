@@ -39,7 +39,8 @@ pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
     })
 }
 
-/// Reads only the records relevant to the message, because simulations send millions of messages.
+/// Returns whether the sender's `store` contains the term, vote and entries that `message` claims. Reads only the
+/// records that this message needs, because simulations check millions of messages.
 fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
     let kind = message.get_msg_type();
     if matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse) {

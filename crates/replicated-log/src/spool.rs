@@ -148,8 +148,8 @@ impl Spool {
         &self.header
     }
 
-    /// Returns a batch that replaces the application's families with the snapshot, and verifies the checksum again. The
-    /// application must have stopped writing.
+    /// Returns a batch that replaces the application's column families with the snapshot, and verifies the checksum
+    /// again. The application must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
         if !self.whole {
             return Err(damaged("the snapshot's end frame is missing"));
@@ -334,7 +334,8 @@ mod tests {
         newer.state.as_mut().expect("known").families.push(LATER);
         let put = |family| store.write_and_sync(Batch::new().put(family, "a", "1"));
         put(STATE).expect("writes");
-        // The new family is still empty, so the older node accepts the snapshot.
+        // The column family that only the newer release has is still empty, so a node of the older release accepts the
+        // snapshot.
         let sent = frames(&store, &newer).expect("reads");
         assert!(Spool::begin(&store, &older, None, &sent[0]).is_ok());
 

@@ -22,7 +22,7 @@ pub(crate) struct LogStorage {
     store: Store,
     hard_state: HardState,
     conf_state: ConfState,
-    /// Index of the last membership change in `conf_state`.
+    /// Index of the log entry with the last membership change that `conf_state`, the member list, includes.
     conf_index: u64,
     group: Option<GroupId>,
     founding: Option<FoundingTag>,
@@ -120,8 +120,8 @@ impl LogStorage {
         Ok(storage)
     }
 
-    /// Updates the stored hash of the founders (the founding tag) from `config`. This lets an operator correct the
-    /// bootstrap configuration while the log is empty.
+    /// Updates the stored hash of the initial members (the founding tag) from `config`. This lets an operator correct
+    /// the bootstrap configuration while the log is empty.
     fn refound(&mut self, config: &Config) -> Result<(), StartError> {
         let founding = config.founding_tag();
         if self.group.is_some() || self.last() > FOUNDING.0 || founding == self.founding {
@@ -240,7 +240,7 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Stores and syncs the group id from a committed entry.
+    /// Stores the group's id and syncs it to disk. Call this when the log entry that contains the id is committed.
     pub fn set_group(&mut self, group: GroupId) -> Result<(), WriteError> {
         self.group = Some(group);
         let mut batch = Batch::new();
@@ -248,8 +248,8 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Installs a snapshot in one synced batch. `state` replaces the application's families. The hard state, members
-    /// and log bounds must change atomically, or raft 0.7 could not restart after a crash.
+    /// Installs a snapshot in one synced batch. `state` replaces the application's column families. The hard state,
+    /// members and log bounds must change atomically, or raft 0.7 could not restart after a crash.
     pub fn install(
         &mut self,
         base: SnapshotMetadata,
@@ -401,7 +401,8 @@ impl LogStorage {
     }
 }
 
-/// Creates the log of a single node, of one of several founders, or of a joining node.
+/// Creates a new log in `store`. Depending on `config.founders`, this node is the only member, one of several initial
+/// members, or a node that will join an existing group.
 fn create(
     store: &Store,
     config: &Config,
@@ -415,7 +416,8 @@ fn create(
     let founders = if voters.len() > 1 { voters.clone() } else { Vec::new() };
     let conf_state = ConfState { voters, ..ConfState::default() };
     let (index, term) = if config.founders.len() > 1 { FOUNDING } else { (0, 0) };
-    // With several founders, the first leader chooses the group id.
+    // The only member of a new group uses its configured group id. If the group has several initial members, the id
+    // stays unset until the first leader proposes it.
     let group = (config.founders == [config.node_id]).then_some(config.group_if_founded);
     let state = records::StateRecords {
         hard_state: HardState { term, vote: raft::INVALID_ID, commit: index },
@@ -449,8 +451,8 @@ fn create(
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
-    // A node with an existing log must not be a founder of a new group: the node would mistake its old entries for
-    // entries of the new leader.
+    // Refuse an existing log if the configuration names several initial members, but not those that the log was created
+    // with. The node would otherwise start a new group, and mistake its old entries for entries of that group's leader.
     let mut founders = config.founders.clone();
     founders.sort_unstable();
     if founders.len() > 1 && founders != state.founders {

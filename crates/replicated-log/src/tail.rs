@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// Cache size in encoded bytes: enough for two batches of proposals of maximum size.
+/// Maximum size of the cache of recent log entries, in encoded bytes. The cache fits two of the largest batches of
+/// proposals that the log's thread writes at once.
 const TAIL_BYTES: u64 = 8 << 20;
 
 /// The newest entries of the log, without gaps.

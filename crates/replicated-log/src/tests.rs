@@ -183,7 +183,8 @@ fn new_leader_overwrites_uncommitted_entries() {
     append.entries.push(replacement);
     machine.node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("raft takes it");
     machine.drive();
-    // No entry of an earlier term can follow a committed entry of a later term, so both proposals are dropped.
+    // Node 2 has committed an entry of term 5 at index 2. This node's two proposals are from an earlier term and can no
+    // longer be committed, so both are dropped.
     let lines = [
         "not leader but Some(2)",
         "dropped 1: Overwritten",
@@ -221,7 +222,7 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
 
-    // After all entries were compacted, the log begins with the empty entry that the new leader appends.
+    // Restart with a fully compacted log. No payload is delivered again, so the only event is the new leadership.
     let mut machine = Machine::start(dir.path(), 1000);
     assert_eq!(machine.events, ["leader in 2"]);
     machine.propose(600);
@@ -381,7 +382,7 @@ fn rejects_invalid_founder_configuration() {
         Some(crate::StateFamilies { families: vec![], ..state.clone() }),
         "not part of the state",
     );
-    // Another node cannot use a founder's store.
+    // A store that initial member 1 has created cannot be opened with another node id.
     let dir = TempDir::new().expect("a directory");
     let config = |node_id| Config {
         founders: vec![1, 2, 3],
@@ -391,7 +392,8 @@ fn rejects_invalid_founder_configuration() {
     drop(Node::open(open(dir.path()), &config(1), 0).expect("founds"));
     let error = Node::open(open(dir.path()), &config(2), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("belongs to node 1, not to node 2"), "{error}");
-    // A single-node log cannot found a larger group: it would mistake its own entries for the new leader's.
+    // A node with an existing single-node log cannot be an initial member of a larger group, because it would mistake
+    // its old entries for entries of that group's leader.
     let dir = TempDir::new().expect("a directory");
     let alone = Config { founders: vec![1], ..config(1) };
     drop(Node::open(open(dir.path()), &alone, 0).expect("founds"));
@@ -526,7 +528,8 @@ fn until(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
     }
 }
 
-/// Stops the log and drains its events, which releases the store.
+/// Stops the log and reads its remaining events. When the event stream ends, the log's thread has dropped its store
+/// handle, so the store can be reopened.
 fn finish(log: Log, mut events: crate::Events) {
     drop(log);
     while let Some(event) = events.blocking_recv() {
@@ -545,7 +548,8 @@ fn thread_batches_queued_proposals() {
     assert_eq!(until(&mut events, 5999).len(), 6000);
     finish(log, events);
 
-    // The 6000 replayed events exceed the channel's capacity, so the thread blocks until the test reads.
+    // Restart the log. It delivers the 6000 entries again, which overfills the event channel and blocks the log's
+    // thread until the test reads events. The new proposals therefore pile up in the queue.
     let before = store.counts().synced_writes;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
     for token in 0..10_000 {

@@ -10,7 +10,8 @@ const LONGEST_WAIT: u64 = 16;
 
 #[derive(Debug)]
 pub(crate) struct Transfers {
-    /// The term of all tracked transfers. A new term resets the state.
+    /// The raft term in which the tracked snapshot transfers were started. All transfers and their backoff are
+    /// forgotten when a new term begins.
     term: u64,
     /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
     /// up meanwhile, because raft sends the recipient no entries until then.
@@ -124,7 +125,8 @@ mod tests {
             waits.push(wait(&mut transfers));
         }
         assert_eq!(waits, [2, 4, 8, 16, 32, 64, 128, 160, 160, 160]);
-        // A snapshot that arrives but is not installed also counts as failed.
+        // A snapshot that was sent in full still delays the next transfer, until the recipient acknowledges the
+        // snapshot's last index.
         transfers.begin(2, 7, 40);
         assert!(transfers.end(2, 7, true));
         assert!(!transfers.is_due(2, 7) && transfers.needed() == Some(40));
@@ -132,11 +134,12 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.needed().is_none());
-        // The end of a transfer must be reported to raft even if the recipient caught up during the transfer.
+        // `end` returns true, so that raft is told, even if the recipient has caught up while the snapshot was being
+        // sent.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));
-        // A new term starts without backoff.
+        // The backoff from term 7 does not delay a snapshot transfer in term 8.
         transfers.begin(2, 7, 50);
         assert!(transfers.is_due(2, 8) && !transfers.is_due(2, 7));
         assert!(!transfers.end(2, 8, false));

@@ -57,12 +57,14 @@ pub struct Inbox {
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
     /// This node's role and known leader.
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
-    /// The store, while the log runs. Released before the event stream ends.
+    /// The log's store, or `None` after the log has stopped. This handle is dropped before the event stream ends, so
+    /// that the application can then reopen the store.
     pub(crate) store: Arc<Mutex<Option<Store>>>,
     /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
     /// limit disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
-    /// For each node id, the random id (`life`) of the process that last sent this group's id in a handshake.
+    /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
+    /// random id (`life`) that it chose at startup.
     pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::about`] of each other node.
     pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
@@ -84,7 +86,8 @@ impl Inbox {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Records the metadata that node `node_id` sent on connecting.
+    /// Records the application metadata ([`Config::about`]) that node `node_id` sent in its handshake. Ignores metadata
+    /// that is too large.
     pub fn introduced(&self, node_id: u64, about: Bytes) {
         if about.len() > MAX_ABOUT_BYTES {
             return;

@@ -16,8 +16,8 @@ use crate::queue::{Command, StateSent, Work};
 use crate::status::Leadership;
 use crate::transport::{Inbox, Transport};
 
-/// Delay between the campaigns of nodes that lose their leader together. Long enough for an election with two
-/// syncs.
+/// When the leader is lost, the followers start elections one after another, with this delay between them. The delay is
+/// long enough for one election, including its two disk syncs.
 const TURN: Duration = Duration::from_millis(10);
 /// Maximum random delay of a campaign at startup. Retries use multiples of this delay.
 const JITTER: Duration = Duration::from_millis(20);
@@ -155,8 +155,8 @@ impl Worker {
         // heartbeats before its election timeout expires.
         let ticks = self.clock.passed(at_once);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
-            // Finish the pending sync before sending a heartbeat. A leader with a hung disk then sends no heartbeats
-            // and is replaced.
+            // A heartbeat or timeout is due, so wait for the pending disk sync first. A leader whose disk hangs then
+            // stops sending heartbeats, and the other nodes replace it.
             node.drive(&mut emit)?;
         }
         for _ in 0..ticks {

@@ -16,7 +16,7 @@ struct World {
     streams: UpdateStreams<Key, u32>,
     /// The sender's checkpoint of unacknowledged updates.
     stored: BTreeMap<Key, VecDeque<Update<u32>>>,
-    /// Next body of each stream; `None` after its terminal update.
+    /// The number to send as the body of each stream's next update; `None` after the stream's terminal update.
     next: BTreeMap<Key, Option<u32>>,
     to_receiver: VecDeque<(Key, Update<u32>)>,
     to_sender: VecDeque<(Key, Uuid16)>,

@@ -6,7 +6,7 @@ use crate::layout::{FORMAT_KEY, Marker};
 
 /// Changes that are applied atomically, in the order in which they were added.
 ///
-/// Families are the constants of the [`Layout`](crate::Layout) that the store was opened with.
+/// Each change names a column family, which must be in the [`Layout`](crate::Layout) that the store was opened with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
     pub(crate) changes: Vec<BatchOp>,

@@ -17,24 +17,28 @@ use crate::error::OutOfSpace;
 
 const MIB: u64 = 1 << 20;
 
-/// Size of the headroom, at most an eighth of the file system. Enough for several hundred thousand task exits
-/// and for RocksDB's compactions.
+/// The headroom: free disk space below which the store rejects new work, so that accepted work can still finish. It is
+/// enough for the records of several hundred thousand task exits and for RocksDB's compactions. On a small file system,
+/// the headroom is an eighth of the file system instead.
 const HEADROOM_BYTES: u64 = 64 * MIB;
 const HEADROOM_SHARE: u64 = 8;
 
-/// Size of the reserve, at most a sixteenth of the file system. To recover from a full disk, RocksDB needs
-/// space for one memtable (4 MiB), its manifest and a new log file.
+/// Size of the reserve file, a preallocated file that is deleted to free space when the disk is full. To recover from a
+/// full disk, RocksDB needs space for one memtable (4 MiB), its manifest and a new log file. On a small file system,
+/// the size is a sixteenth of the file system instead.
 const RESERVE_BYTES: u64 = 16 * MIB;
 const RESERVE_SHARE: u64 = 16;
 
-/// Free inodes that new work must leave, at most a sixteenth of all inodes. RocksDB needs an inode for each new table and log.
+/// Number of free inodes below which the store rejects new work. RocksDB needs an inode for each new SST file and log
+/// file. On a small file system, the threshold is a sixteenth of all inodes instead.
 const HEADROOM_INODES: u64 = 1024;
 const HEADROOM_INODES_SHARE: u64 = 16;
 
-/// Free space below which the reserve is deleted.
+/// Free disk space below which the store deletes its preallocated reserve file, to make room for further writes.
 const LAST_BYTES: u64 = MIB;
 
-/// Name of the reserve file in the store's directory. RocksDB ignores unknown files.
+/// Name of the reserve file, which holds disk space that the store can free when the disk is full. The file can be in
+/// the store's directory, because RocksDB ignores unknown files.
 pub(crate) const RESERVE_NAME: &str = "mezzo.reserve";
 
 /// Name of a temporary file that tests whether a quota has space.
@@ -88,7 +92,8 @@ pub struct Shortage {
     pub dir: PathBuf,
     /// Free space in bytes.
     pub free: u64,
-    /// Space kept for existing work, in bytes.
+    /// Free space in bytes below which new work is rejected. This space is kept for the writes of work that was already
+    /// accepted.
     pub headroom: u64,
     /// True if even the writes of existing work have to wait in memory.
     pub full: bool,
@@ -146,7 +151,8 @@ impl SpaceMonitor {
         space_monitor
     }
 
-    /// Checks whether there is enough space for new work.
+    /// Checks whether the disk has enough free space and inodes to accept new work, such as a task launch.
+    /// `out_of_space` is set if RocksDB currently cannot write for lack of space.
     pub fn check(&self, out_of_space: Option<OutOfSpace>) -> Result<(), Shortage> {
         let Some(room) = DiskSpace::of(&self.dir) else { return Ok(()) };
         let full = out_of_space.is_some();
@@ -176,8 +182,8 @@ impl SpaceMonitor {
         if low { Err(shortage) } else { Ok(()) }
     }
 
-    /// Deletes the reserve if the disk is full, and recreates it once there is space. Call this periodically
-    /// while writing.
+    /// Deletes the preallocated reserve file if the disk is nearly full, and recreates the file once there is enough
+    /// space. Call this periodically while writing.
     pub fn maintain_reserve(&self) {
         let Some(room) = DiskSpace::of(&self.dir) else { return };
         if self.has_reserve.load(Ordering::Relaxed) {
@@ -210,7 +216,7 @@ impl SpaceMonitor {
         had.is_ok() && removed.is_ok()
     }
 
-    /// Deletes the reserve to free space for the next writes.
+    /// Deletes the preallocated reserve file, to free disk space for the next writes.
     pub fn release_reserve(&self) {
         if release_reserve(&self.dir) {
             tracing::warn!(store = %self.dir.display(), "the disk is full: deleted the store's reserve file to free space");
@@ -219,7 +225,8 @@ impl SpaceMonitor {
     }
 }
 
-/// Deletes the reserve of the store in `dir`. Returns whether it existed.
+/// Deletes the preallocated reserve file of the store in `dir`, to free disk space. Returns whether the file was
+/// deleted.
 pub(crate) fn release_reserve(dir: &Path) -> bool {
     fs::remove_file(dir.join(RESERVE_NAME)).is_ok()
 }

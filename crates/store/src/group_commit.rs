@@ -90,7 +90,8 @@ struct State {
     dirty_since: Option<Instant>,
     waiting: Vec<Callback>,
     held: Held,
-    /// True while the thread writes held batches. New writes queue behind them.
+    /// True while the sync thread writes the batches that were queued in memory because the disk was full or slow. New
+    /// batches are queued behind them, to keep the order of writes.
     draining: bool,
     /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
@@ -100,7 +101,8 @@ struct State {
     /// The kind of the current out-of-space error.
     out_of_space: Option<OutOfSpace>,
     latency: SyncLatency,
-    /// Sequence numbers of the last durable write, and of the last sync marker in the WAL.
+    /// `synced_sequence` is RocksDB's sequence number of the last durable write. `marked_sequence` is the latest value
+    /// of `synced_sequence` that was recorded in the WAL as a sync marker (see [`SYNCED_KEY`]).
     synced_sequence: u64,
     marked_sequence: u64,
     looked: Option<Instant>,
@@ -110,7 +112,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether a new write must be held in memory.
+    /// Returns whether a new batch must be queued in memory instead of being written now. That is the case if the disk
+    /// is full or slow, or if earlier batches are still queued.
     fn holds(&self) -> bool {
         self.draining
             || self.full_since.is_some()
@@ -229,7 +232,8 @@ impl GroupCommit {
         }
     }
 
-    /// Writes a batch to RocksDB, with an optional sync marker.
+    /// Writes a batch to RocksDB. If `mark` is set, also writes it as the sync marker, which records the sequence
+    /// number of the last durable write (see [`SYNCED_KEY`]).
     fn put(
         &self,
         batch: &Batch,
@@ -337,8 +341,8 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs a batch that is in the WAL on the calling thread, together with the batches of all other waiting
-    /// writers.
+    /// Syncs the WAL on the calling thread, and then calls `callback` and the callbacks of all other waiting writers.
+    /// The caller must have written its batch to the WAL. If the disk is full, only queues `callback` for a later sync.
     pub fn joined_as_syncer(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
@@ -374,13 +378,14 @@ impl GroupCommit {
                         Ok(())
                     }
                     Ok(Synced::Lacks(out_of_space)) => {
-                        // The disk is full, so this sync must be repeated. Put its writers back into the queue, ahead
-                        // of the writers that began to wait during the sync.
+                        // The disk is full, so this sync must be repeated. Put the callbacks of the writers that waited
+                        // for this sync back at the front of the queue, so that writers are still notified in order.
                         self.enter_full(&mut state, out_of_space);
                         state.dirty_since.get_or_insert(began);
                         state.waiting.splice(0..0, waiting);
                         drop(state);
-                        // This may run on a writer's thread, so wake the sync thread to poll for space.
+                        // Wake the sync thread, which polls until the disk has space again. The wake-up is needed
+                        // because this code may be running on a writer's thread.
                         self.wake.notify_one();
                         return;
                     }
@@ -545,7 +550,8 @@ impl GroupCommit {
         }
     }
 
-    /// Writes the held batches in order. New writes queue behind them.
+    /// Writes the batches that were queued in memory while the disk was full or slow, oldest first. Batches that arrive
+    /// meanwhile are added to the same queue.
     fn drain(&self) {
         loop {
             let mut state = self.state();
@@ -555,7 +561,8 @@ impl GroupCommit {
             };
             let mark = state.take_mark();
             drop(state);
-            // Unlike a writer's thread, the sync thread may block on a memtable flush, so use the default options.
+            // Use the default write options, with which RocksDB may block until a memtable is flushed. Writers' threads
+            // must not block, but this code runs on the sync thread.
             match self.put(&batch, mark, &WriteOptions::default()) {
                 Ok(()) => self.logged(notice),
                 Err(error) => {

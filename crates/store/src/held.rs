@@ -47,7 +47,8 @@ impl Held {
         self.batches.len()
     }
 
-    /// Queues a batch. Returns the notice as an error if the queue is full.
+    /// Queues a batch with the notification that its writer requested. If the queue is full, drops the batch and
+    /// returns `notice` as the error.
     pub fn push(&mut self, batch: Batch, notice: Notice) -> Result<(), Notice> {
         let bytes = batch.bytes();
         let is_first = self.batches.is_empty();

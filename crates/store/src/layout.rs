@@ -35,7 +35,7 @@ impl Layout {
     }
 }
 
-/// Key of the format marker in RocksDB's default family, which is reserved for this crate. The value is
+/// Key of the format marker in RocksDB's default column family, which is reserved for this crate. The value is
 /// `<version in decimal> <kind>` in ASCII. It is synced at creation, and rewritten when the format is raised.
 pub(crate) const FORMAT_KEY: &[u8] = b"mezzo.format";
 
@@ -51,7 +51,8 @@ pub(crate) fn synced_value(sequence: u64) -> [u8; 8] {
     sequence.to_be_bytes()
 }
 
-/// The format marker as stored.
+/// The format marker: a record in every store that names the store's format version and the kind of daemon that owns
+/// the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub version: u32,
@@ -59,7 +60,7 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Returns the marker of a new store.
+    /// Returns the format marker (daemon kind and format version) for a new store with this `layout`.
     pub fn of(layout: &Layout) -> Self {
         Self { version: layout.first_version, kind: layout.kind.to_owned() }
     }

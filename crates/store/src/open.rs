@@ -118,7 +118,8 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     check_fit(marker, dir, layout)
 }
 
-/// Checks the marker's kind and version against `layout`.
+/// Checks the store's format marker against `layout`. Fails if the store belongs to another kind of daemon, or has a
+/// newer format than this binary supports.
 pub(crate) fn check_fit(marker: Marker, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     if marker.kind != layout.kind {
         return Err(OpenError::OtherKind {

@@ -20,7 +20,7 @@ use crate::layout::{FORMAT_KEY, Layout, Marker, OWNER_KEY};
 use crate::wal::{self, Operation};
 use crate::{Store, open, tuning};
 
-/// Keys and values of one family.
+/// Keys and values of one column family.
 pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Number of records per batch when filling the new store.
@@ -183,8 +183,8 @@ impl Salvage {
         Ok(self.damage.len() == before)
     }
 
-    /// Recovers records from a copy of the tables and from the logs. Records that were already read take
-    /// precedence.
+    /// Recovers records by running RocksDB's repair on a copy of the SST files, and by replaying the write-ahead logs.
+    /// Does not overwrite records that were recovered earlier.
     fn read_pieces(&mut self, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
         let copy = beside(dir, "salvage");
         remove_leftover(&copy)?;
@@ -284,7 +284,8 @@ impl Salvage {
     }
 }
 
-/// Returns the store's options, changed to tolerate corruption and to create nothing.
+/// Returns RocksDB options for reading a damaged store. They tolerate corruption, and create no missing database or
+/// column family.
 fn options() -> Options {
     let mut options = tuning::database();
     options.create_if_missing(false);
@@ -363,8 +364,8 @@ fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     }
 }
 
-/// Copies only the SST files. The logs are replayed separately, because RocksDB's repair drops families without
-/// a table.
+/// Copies the SST files of a store, but not its write-ahead logs. The logs are replayed separately, because RocksDB's
+/// repair drops column families that have no SST file.
 fn copy_tables(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {

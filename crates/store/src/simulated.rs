@@ -150,7 +150,8 @@ impl Disk {
         Err(WriteError::Failed { dir: self.dir.to_path_buf(), source })
     }
 
-    /// Counts a step and crashes if scheduled. Releases the lock before unwinding.
+    /// Counts one step of a write or sync, and simulates a crash if [`Disk::die_after`] has scheduled the crash for
+    /// this step. The crash unwinds the stack, so the lock is released first.
     fn step(&self) {
         let mut state = self.state();
         state.steps += 1;

@@ -58,8 +58,8 @@ macro_rules! simulated {
 }
 
 impl Store {
-    /// Opens the store in `dir`, creating directory, families and marker as needed. Blocks for as long as
-    /// replaying the write-ahead log takes (bounded by its size, tens of MiB).
+    /// Opens the store in `dir`. Creates the directory, the column families and the format marker if they are missing.
+    /// Blocks while the write-ahead log, at most tens of MiB, is replayed.
     pub fn open(dir: impl AsRef<Path>, layout: &Layout) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
         let db = open::open(dir, layout)?;
@@ -143,8 +143,9 @@ impl Store {
         Ok(())
     }
 
-    /// Like [`Store::write`], but reports whether the batch was written or held. For a held batch, `callback`
-    /// runs once it is in the write-ahead log. The callback must not block or panic.
+    /// Like [`Store::write`], but reports whether the batch was written, or queued in memory because the disk is full
+    /// or slow. For a queued batch, `callback` runs once the batch is in the write-ahead log. The callback must not
+    /// block or panic.
     pub fn write_or_hold(
         &self,
         batch: Batch,
@@ -157,8 +158,9 @@ impl Store {
         Ok(Progress::Logged)
     }
 
-    /// Writes `batch` and returns a ticket that resolves when it is durable. The batch is visible to readers
-    /// immediately, unless it is held for a full or slow disk. An error means that it was not written.
+    /// Writes `batch` and returns a ticket that resolves when the batch is durable. The batch is visible to readers
+    /// immediately, unless it is queued in memory because the disk is full or slow. An error means that the batch was
+    /// not written.
     pub fn write_synced(&self, batch: Batch) -> Result<Ticket, WriteError> {
         let (ticket, fill) = ticket::ticket();
         self.write_synced_then(batch, fill)?;
@@ -186,8 +188,8 @@ impl Store {
         self.write_unsynced(batch)?.wait()
     }
 
-    /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to readers
-    /// immediately, unless it is held for a full or slow disk. An error means that it was not written.
+    /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to readers immediately,
+    /// unless it is queued in memory because the disk is full or slow. An error means that the batch was not written.
     pub fn write_unsynced(&self, batch: Batch) -> Result<Unsynced, WriteError> {
         simulated!(self, disk => disk.write(batch).map(|()| Unsynced::simulated(disk.clone())));
         let (ticket, fill) = ticket::ticket();
@@ -226,7 +228,7 @@ impl Store {
             .map_err(|error| view::read_error(self.dir(), error))
     }
 
-    /// Iterates in key order over the records whose key starts with `prefix`. An empty prefix selects the whole
+    /// Iterates in key order over the records whose key starts with `prefix`. An empty prefix selects the whole column
     /// family.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
         simulated!(self, disk => disk.tables().scan(family, prefix.as_ref()).into());
@@ -244,13 +246,13 @@ impl Store {
         )
     }
 
-    /// Returns the last key of a family, or `None` if the family is empty.
+    /// Returns the last key of a column family, or `None` if the family is empty.
     pub fn last_key(&self, family: &str) -> Result<Option<Box<[u8]>>, ReadError> {
         simulated!(self, disk => Ok(disk.tables().last_key(family)));
         view::last_key(&self.group().db, self.dir(), family)
     }
 
-    /// Returns a consistent point-in-time view of all families.
+    /// Returns a consistent point-in-time view of all column families.
     pub fn snapshot(&self) -> Snapshot<'_> {
         simulated!(self, disk => disk.tables().into());
         Snapshot::of(&self.group().db, self.dir())

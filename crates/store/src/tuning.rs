@@ -2,18 +2,19 @@
 
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
 
-/// Size of the block cache that all families share. Daemons keep their state in memory and rarely read after
+/// Size of the block cache that all column families share. Daemons keep their state in memory and rarely read after
 /// startup.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
-/// Size of a memtable, and the maximum number of memtables per family.
+/// Size of a memtable, and the maximum number of memtables per column family.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 const WRITE_BUFFERS: i32 = 2;
 
 /// Maximum total size of all memtables.
 const ALL_WRITE_BUFFERS_BYTES: usize = 24 << 20;
 
-/// Write-ahead log size that triggers a flush of stale families. Bounds disk usage and restart time.
+/// Total size of the write-ahead log at which RocksDB flushes the column families that still have data in the oldest
+/// log file, so that the file can be deleted. This bounds disk usage and restart time.
 const WAL_BYTES: u64 = 32 << 20;
 
 /// Maximum number of SST files that RocksDB keeps open. Bounds its file descriptors and its table cache.
@@ -37,8 +38,9 @@ pub(crate) fn database() -> Options {
     // include all synced writes. Log recycling stays off, because it would leave old records after the tail.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);
-    // Flush all families atomically. After a full disk, RocksDB flushes all families and starts a new log. If a crash
-    // interrupted that and left only some families flushed beyond the torn log, the store could not be opened.
+    // Flush all column families atomically. To recover from a full disk, RocksDB flushes all column families and starts
+    // a new write-ahead log. Without atomic flushes, a crash at that moment could leave some column families with newer
+    // data than the old, truncated log. RocksDB refuses to open such a store.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);

@@ -7,8 +7,8 @@ use crate::group_commit::Callback;
 use crate::store::Store;
 use crate::ticket::Ticket;
 
-/// A batch written by [`Store::write_unsynced`](crate::Store::write_unsynced). If this is dropped, the next
-/// sync covers the batch.
+/// A handle to a batch that [`Store::write_unsynced`](crate::Store::write_unsynced) has written but not synced. If the
+/// handle is dropped, the batch becomes durable with the store's next sync.
 #[must_use = "the write is durable only after `wait` has returned `Ok`"]
 pub struct Unsynced {
     backend: Backend,
@@ -18,7 +18,7 @@ enum Backend {
     Rocks {
         store: Store,
         ticket: Ticket,
-        /// The callback for after the sync; taken once a sync is requested.
+        /// The callback that completes `ticket` after the sync. `None` once a sync has been requested.
         callback: Option<Callback>,
     },
     #[cfg(any(test, feature = "simulated"))]

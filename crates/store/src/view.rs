@@ -94,7 +94,7 @@ impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
     }
 }
 
-/// Returns a family's handle. Panics on an unknown family, which is a bug because family names are constants.
+/// Returns a column family's handle. Panics on an unknown family, which is a bug because family names are constants.
 pub(crate) fn handle<'a>(db: &'a DB, family: &str) -> &'a ColumnFamily {
     match db.cf_handle(family) {
         Some(handle) => handle,
@@ -125,7 +125,7 @@ pub(crate) fn scan<'a>(db: &'a DB, dir: &'a Path, family: &str, options: ReadOpt
     Scan { records: Records::Rocks { inner, dir } }
 }
 
-/// Returns the last key of a family, or `None` if the family is empty.
+/// Returns the last key of a column family, or `None` if the family is empty.
 pub(crate) fn last_key(db: &DB, dir: &Path, family: &str) -> Result<Option<Box<[u8]>>, ReadError> {
     let mut keys = db.iterator_cf(handle(db, family), IteratorMode::End);
     let last = keys.next().transpose().map_err(|error| read_error(dir, error))?;

@@ -44,15 +44,16 @@ impl Damage {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Writes an invalid record at the damage, so that RocksDB stops replaying there. RocksDB would skip the
-    /// zeros of an unwritten block, and apply later batches without their predecessors.
+    /// Overwrites the start of the damaged part of the write-ahead log with an invalid record, so that RocksDB stops
+    /// its replay there. If the damage is a block of zeros, RocksDB would otherwise skip that block, and apply later
+    /// batches although earlier batches are missing.
     pub fn end_log(&self) -> io::Result<()> {
         let log = fs::File::options().write(true).open(&self.path)?;
         log.write_all_at(&UNSOUND, self.offset)
     }
 }
 
-/// One change in a batch. Families are numbered in order of creation.
+/// One change in a batch. Column families are numbered in order of creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
     Put { family: u32, key: Vec<u8>, value: Vec<u8> },
@@ -96,7 +97,8 @@ pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the end offset of a log's last record, valid or not.
+/// Returns the number of bytes that were written to a write-ahead log file, without the preallocated zeros at its end.
+/// Records with an invalid checksum count as written.
 #[cfg(any(test, feature = "simulated"))]
 fn written(bytes: &[u8]) -> usize {
     let (mut at, mut end) = (0, 0);
@@ -157,7 +159,8 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
 struct Header {
     sequence: u64,
     changes: u32,
-    /// The batch's sync marker, if any.
+    /// The sync marker that the batch contains, if any: the sequence number of the last write that was durable when
+    /// this batch was written.
     synced: Option<u64>,
 }
 
@@ -224,7 +227,7 @@ impl Iterator for Changes<'_> {
     type Item = Operation;
 
     fn next(&mut self) -> Option<Operation> {
-        // The tag is RocksDB's `ValueType`. A family number follows, except for the default family.
+        // The tag is RocksDB's `ValueType`. A column family number follows, except for the default family.
         let tag = self.byte()?;
         let family = if matches!(tag, 0x04 | 0x05 | 0x0e) { self.number()? } else { 0 };
         match tag {
@@ -267,7 +270,8 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
                 found.push(Err(began));
-                // Process this record again, now that the incomplete batch is dropped.
+                // This record starts a new batch, but the previous batch never ended. That batch is now reported as
+                // damaged, so process this record again.
                 continue;
             }
             (FULL, None) => found.push(Ok(data.to_owned())),

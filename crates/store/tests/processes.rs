@@ -99,7 +99,7 @@ mod child {
         say(store.check_disk_space().expect_err("no room for promises"));
         let (tell, told) = std::sync::mpsc::channel();
         let held = write_until_held(&store, &tell);
-        // All further writes are held in order, without blocking the caller.
+        // The disk is full, so the store queues all further writes in memory, in order, without blocking the caller.
         let ticket = store
             .write_synced(Batch::new().put(PLAIN, (held + 1).to_be_bytes(), "y"))
             .expect("waits");
@@ -148,7 +148,7 @@ mod child {
                 store.write_or_hold(batch, told).expect("never fails") == Progress::Held
             })
             .expect("the quota is small");
-        // All further writes are held, and new work is rejected.
+        // The quota is used up, so the store queues all further writes in memory and rejects new work.
         store
             .write_synced_then(Batch::new().put(SYNCED, "late", "x"), move |outcome| {
                 tell_reopen.send(outcome).expect("the test listens");
@@ -304,7 +304,8 @@ impl Other {
 
 impl Drop for Other {
     fn drop(&mut self) {
-        // Normally the child has already exited.
+        // Kill the child in case the test has failed early. Ignore errors, because normally the child has already
+        // exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -403,7 +404,8 @@ fn lack_of_inodes_holds_writes_and_requires_reopen() {
     assert!(reopen.contains("was used up and has free space again"), "{reopen}");
 }
 
-/// RocksDB cannot recover from an exceeded quota by itself. Writes wait until there is space to reopen the store.
+/// RocksDB cannot recover from an exceeded disk quota by itself. The store therefore queues writes until the quota has
+/// space again, and then fails them with an error that asks to reopen the store.
 #[test]
 fn exceeded_quota_holds_writes_and_requires_reopen() {
     let (_dir, mounted, store) = mountable();

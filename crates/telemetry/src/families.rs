@@ -13,7 +13,8 @@ use prometheus_client::metrics::MetricType;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels {
     of: Arc<Vec<(&'static str, String)>>,
-    /// Additional labels that subdivide an object's metric, such as a traffic direction.
+    /// Additional labels that split the metric of one object, such as a task, into several time series. An example is
+    /// the direction of network traffic.
     part: Vec<(&'static str, &'static str)>,
 }
 

@@ -214,7 +214,8 @@ impl Metrics {
         lock(&self.shared.held).entry(name.to_owned()).or_insert_with(make).clone()
     }
 
-    /// Returns a copy of the handles, so that nothing is computed under the lock.
+    /// Returns a copy of the registered metrics with their names, so that the caller can read their values without
+    /// holding the registry's lock.
     fn held(&self) -> Vec<(String, Held)> {
         let held = lock(&self.shared.held);
         held.iter().map(|(name, held)| (name.clone(), held.clone())).collect()

@@ -28,7 +28,8 @@ pub struct Verbosity {
 #[derive(Debug, Default)]
 struct State {
     level: u32,
-    /// Number of the latest request, so that an older request's timer cannot reset a newer level.
+    /// Sequence number of the latest request to change the log level. Each request starts a timer that resets the
+    /// level, and only the timer of the latest request may do so.
     order: u64,
 }
 
@@ -63,8 +64,9 @@ impl Verbosity {
         });
     }
 
-    /// Sets the level and returns the number of the latest request. A timer that resets the level passes the number
-    /// of its own request in `follows`; the reset is skipped if a newer request was made since.
+    /// Sets the log level, and returns the sequence number of the latest level change. A timer that resets the level
+    /// passes the sequence number of the change that it undoes in `follows`. The reset is skipped if the level was set
+    /// again since that change.
     fn apply(&self, level: u32, follows: Option<u64>) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if follows.is_some_and(|order| order != state.order) {

@@ -31,7 +31,7 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 pub struct ContainerRequest {
     /// The root file system; `None` for the agent's own.
     pub image: Option<ImageRequest>,
-    /// The command follows Docker's rules instead of Mesos' rules.
+    /// True if the container has the type DOCKER. Its command is then interpreted as by Mesos' Docker containerizer.
     pub is_docker: bool,
     /// Volumes, in the order of the request.
     pub volumes: Vec<VolumeRequest>,

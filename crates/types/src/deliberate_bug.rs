@@ -53,7 +53,8 @@ pub enum Bug {
     LogConfirmsUnsynced,
     /// Log: a node votes for every candidate, so one term can have two leaders.
     LogVotesTwice,
-    /// Log: writes the hard state of a received snapshot before the snapshot itself.
+    /// Log: installs a received snapshot in two writes instead of one atomic write: first raft's hard state, then the
+    /// snapshot's data.
     LogInstallsInTwo,
     /// Log: a node does not persist membership changes.
     LogForgetsMembers,

@@ -125,8 +125,8 @@ impl Resources {
             .collect()
     }
 
-    /// Converts to messages in the older format. Returns `None` if a reservation is refined, which
-    /// that format cannot express.
+    /// Converts to messages in the older reservation format, which has only `role` and `reservation`. Returns `None` if
+    /// a reservation is refined (has more than one level), because that format cannot express it.
     pub fn to_proto_unrefined(&self) -> Option<Vec<v1::Resource>> {
         let mut messages = Vec::new();
         for (resource, copies) in self.entries() {

@@ -250,7 +250,8 @@ impl Resources {
         for step in steps {
             let Some(rest) = left.checked_sub(&step.consumed) else {
                 let wanted = step.consumed.clone();
-                // Do not reveal other roles' reservations in the error.
+                // In the error, list only the available resources that match a wanted resource in all but amount.
+                // Listing all resources would reveal the reservations of other roles.
                 let left = left.filter(|left| wanted.iter().any(|wanted| wanted.is_alike(left)));
                 return Err(ConversionError::Missing { wanted, left });
             };

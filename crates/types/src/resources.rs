@@ -24,7 +24,8 @@ pub const RESOURCES_MAX: usize = 1000;
 #[derive(Clone, Default)]
 pub struct Resources(Option<Arc<Vec<Entry>>>);
 
-/// A resource and its number of copies, which exceeds 1 only for resources that do not merge.
+/// A resource and its number of copies. Equal resources are normally merged by adding their amounts, so `copies` is 1.
+/// Only volumes and indivisible disks, which cannot be merged, can have more copies.
 #[derive(Clone, PartialEq, Eq)]
 struct Entry {
     resource: Resource,

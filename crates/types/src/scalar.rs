@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(print(0), "0");
     }
 
-    /// A double would drift after a few iterations.
+    /// With floating-point amounts, rounding errors would change the sum after a few iterations.
     #[test]
     fn a_million_operations_leave_no_drift() {
         let tenth = Scalar::from_f64(0.1).unwrap();

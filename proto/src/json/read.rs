@@ -169,7 +169,8 @@ pub(super) fn map<T: ReadValue>(
     Ok(())
 }
 
-/// Returns the enum's number, or `None` for an unknown name.
+/// Converts a JSON string with the name of an enum value to that value's protobuf number. Returns `None` for an unknown
+/// name.
 fn enum_number<E: JsonEnum>(value: &Json<'_>) -> Result<Option<i32>, JsonError> {
     match value {
         Json::String(name) => Ok(E::number(name)),

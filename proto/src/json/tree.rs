@@ -57,14 +57,15 @@ impl Json<'_> {
 /// memory budget counts only the elements. Smaller trees skip the shrinking, to save the reallocation.
 const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 
-/// Builds a tree within a memory budget.
+/// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory. `left` is the number
+/// of bytes that the tree may still use.
 #[derive(Clone, Copy)]
 struct Tree<'c> {
     left: &'c Cell<usize>,
 }
 
 impl Tree<'_> {
-    /// Charges `size` bytes to the budget.
+    /// Subtracts `size` bytes from the memory that the JSON tree may still use. Fails if too little is left.
     fn take<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
         let left = self.left.get().checked_sub(size);
         self.left.set(left.unwrap_or(0));

@@ -31,7 +31,7 @@ fn extracts_task_bytes_without_copying() {
     assert_eq!(found, [a, b, c, d]);
     let inside = call.as_ptr_range();
     assert!(found.iter().all(|part| inside.contains(&part.as_ptr())));
-    // prost itself drops the unknown field.
+    // Decoding and re-encoding the task with prost loses the unknown field, but the extracted bytes still contain it.
     let again = TaskInfo::decode(found[0].clone()).unwrap().encode_to_vec();
     assert!(found[0].windows(3).any(|part| part == b"new"));
     assert!(!again.windows(3).any(|part| part == b"new"));

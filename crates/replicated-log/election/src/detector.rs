@@ -51,8 +51,8 @@ impl Default for DetectorSettings {
     }
 }
 
-/// Finds candidates for the leading master. Clones share one ZooKeeper watch, which starts with the first query
-/// and ends with the last clone.
+/// Finds the addresses of the masters that may be the leader. All clones share one ZooKeeper watch. The watch starts
+/// with the first query, and ends when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Detector {
     inner: Arc<Inner>,
@@ -257,7 +257,7 @@ pub struct LeaderSearch {
     /// The most likely leader when the candidates were last fetched. If ZooKeeper names a different leader, the current
     /// backoff ends early.
     first: Option<Address>,
-    /// The most recently tried candidate.
+    /// The master that the client most recently tried to connect to.
     current: Option<Address>,
     /// The last candidate that denied being the leader. The client does not switch to this master even if ZooKeeper
     /// names it as the leader.
@@ -296,12 +296,13 @@ impl LeaderSearch {
         }
     }
 
-    /// Records that the last candidate is the leader.
+    /// Records that the most recently tried master has accepted the client, and is therefore the leader.
     pub fn established(&mut self) {
         self.search.established();
     }
 
-    /// Records that the last candidate is not the leader. `leader` is the `host:port` that it redirected to.
+    /// Records that the most recently tried master is not the leader. `leader` is the `host:port` to which that master
+    /// redirected the client, if any.
     pub fn refused(&mut self, leader: Option<&str>) {
         self.doubted.clone_from(&self.current);
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));

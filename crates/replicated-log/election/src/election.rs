@@ -160,13 +160,14 @@ impl Election {
         self.effect.take()
     }
 
-    /// Tracks the progress of a requested campaign.
+    /// Updates the state of the campaign (raft election) that this master has requested, from raft's latest `view` of
+    /// the leadership. If the campaign was lost, lets the next master campaign.
     fn note_campaign(&mut self, now: Now, view: RaftView) {
         let State::Asking { is_under_way, .. } = &mut self.state else { return };
         match view {
             RaftView::Campaigning => *is_under_way = true,
             RaftView::Leading => {}
-            // A majority rejected this node, or another node won.
+            // The campaign has ended without a win: a majority rejected this node, or another node won.
             RaftView::Leaderless | RaftView::Following if *is_under_way => self.give_up_place(now),
             // Another node won before this node's campaign started.
             RaftView::Following if self.raft != view => self.state = State::Idle,

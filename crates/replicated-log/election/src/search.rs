@@ -19,7 +19,8 @@ const MAX_HINTS: usize = 4;
 pub enum Next {
     /// Try this address and report the result.
     Try(Address),
-    /// Wait, then fetch the candidates and pass them to [`Search::begin_round`].
+    /// All known masters were tried. Wait for `after`, then fetch the masters' addresses again and pass them to
+    /// [`Search::begin_round`].
     Ask { after: Duration },
 }
 
@@ -97,7 +98,7 @@ impl Search {
         }
     }
 
-    /// Records that the last candidate is the leader.
+    /// Records that the most recently tried master has accepted the client, and is therefore the leader.
     pub fn established(&mut self) {
         self.established = self.tried.last().cloned();
         self.hint = None;
@@ -117,7 +118,8 @@ impl Search {
         }
     }
 
-    /// Records that the last candidate is not the leader. `leader` is the address that it redirected to.
+    /// Records that the most recently tried master is not the leader. `leader` is the address to which that master
+    /// redirected the client, if any.
     pub fn refused(&mut self, leader: Option<Address>) {
         let Some(leader) = leader else { return };
         // A follower may still redirect to a dead leader, so ignore redirects to masters that were already tried in

@@ -163,8 +163,8 @@ impl Dialler {
         self.speak(is_introduced, welcome, answers, sending).await
     }
 
-    /// Forwards messages until the stream ends. `is_introduced` is true if the peer already has this node's
-    /// group id.
+    /// Sends the queued raft messages to the peer until the stream ends. `is_introduced` is true if this node's
+    /// handshake has already told the peer this node's group id.
     async fn speak(
         &mut self,
         mut is_introduced: bool,
@@ -190,7 +190,8 @@ impl Dialler {
                     Err(status) if status.code() == Code::FailedPrecondition => return status.into(),
                     Ok(None) | Err(_) => return Ended::Broken,
                 },
-                // Cancel-safe: the future is pinned. Check the peer again now that the group id is known.
+                // This node has just learned its group id, so check the peer's handshake again against that id.
+                // Cancel-safe: the same pinned future is polled in each iteration.
                 () = &mut founded, if !is_introduced && next.is_none() => {
                     is_introduced = true;
                     if let Err(reason) = receive(&self.inbox, &welcome) {

@@ -70,8 +70,8 @@ impl LocalIdentity {
                  this cluster's data or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
-            // Until both nodes know their group id, compare the hashes of their founders. A joining node has no such
-            // hash and is accepted, because it has no data that could come from another group.
+            // Until both nodes know their group id, compare the hashes of their initial members. A joining node has no
+            // such hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
                     "node {from} and node {own} were started with different lists of initial members: use the \
@@ -95,9 +95,9 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     if !hello.group.is_empty() {
         inbox.meet(from, &hello.life);
     } else if inbox.has_met(from) && !inbox.has_met_in(from, &hello.life) {
-        // A known member that sends no group id has lost its log. The exception is a process that has already sent the
-        // group id on another stream. Messages on different streams can be reordered, so that process may have sent
-        // this `Hello` before it learned the id.
+        // The sender is a known member but sends no group id, so it has lost its log. The `has_met_in` check above
+        // excludes a process that has already sent the group id on another stream. Such a process has not lost its log:
+        // it sent this `Hello` before it learned the id, and the `Hello` arrived late.
         return Err(format!(
             "node {from} was a member of this group but has lost its log and its record of votes; \
              let the node join again with an empty directory and a new id"
@@ -152,7 +152,7 @@ mod tests {
         for group in [None, Some(7)] {
             assert!(refusal(&hello(&[], &[1; 32]), group, Some(2)).contains("different lists"));
             assert_eq!(refusal(&hello(&[], &[2; 32]), group, Some(2)), "");
-            // A joining node sends no hash of the founders, and is accepted.
+            // A joining node sends no hash of the initial members, and is accepted.
             assert_eq!(refusal(&hello(&[], &[]), group, Some(2)), "");
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }

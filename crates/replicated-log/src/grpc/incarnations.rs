@@ -32,7 +32,8 @@ struct Speaker {
     rival: Option<Bytes>,
 }
 
-/// Permission for one incoming stream to send messages under a node id.
+/// Shows that the process behind an incoming stream is accepted as the node that it claims to be. The permit also tells
+/// the stream when another process takes over that node id.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
     own: Bytes,
@@ -43,7 +44,8 @@ impl StreamPermit {
     /// Waits until another process replaces this process.
     pub async fn replaced(&mut self) {
         let is_replaced = match &mut self.current {
-            // `wait_for` fails if the node id was removed from the table of tracked nodes. That is not a replacement.
+            // `wait_for` fails if the node id was removed from the table of tracked nodes. No other process has taken
+            // over the node id in that case, so the stream stays open.
             Some(current) => current.wait_for(|life| *life != self.own).await.is_ok(),
             None => false,
         };
@@ -118,7 +120,8 @@ mod tests {
         drop(copy);
         let refused = incarnations.admit(&hello(2, 2)).expect_err("a copy");
         assert!(refused.contains("two processes run as node 2"), "{refused}");
-        // Other node ids are unaffected, and the copy is accepted once the original disconnects.
+        // The duplicate of node 2 does not affect node 3. The duplicate is accepted once the original process has
+        // disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node");
         drop(first);
         incarnations.admit(&hello(2, 2)).expect("the only one");

@@ -217,7 +217,8 @@ impl StateSink for Sink {
 }
 
 impl Sink {
-    /// Returns the error that ended the transfer.
+    /// Returns the error that ended the snapshot transfer, or [`StateError::Ended`] if the sending task reported no
+    /// error.
     fn outcome(&mut self) -> Result<(), StateError> {
         match self.outcome.try_recv() {
             Ok(Err(error)) => Err(error),

@@ -93,18 +93,20 @@ async fn listen(
     tokio::pin!(ended, founded);
     loop {
         let next = tokio::select! {
-            // Cancel-safe: `next` loses no message.
+            // Cancel-safe: if `incoming.next()` is cancelled, the message stays in the stream.
             next = incoming.next() => next,
-            // Cancel-safe: the future is pinned. Check the caller again now that the group id is known.
+            // This node has just learned its group id, so check the calling node's handshake again against that id.
+            // Cancel-safe: the same pinned future is polled in each iteration.
             () = &mut founded, if !is_introduced => {
                 is_introduced = true;
                 check(inbox, &said)?;
                 let _ = answers.try_send(Ok(hello(inbox, said.from)));
                 continue;
             }
-            // Cancel-safe: the future is pinned.
+            // The log has stopped. Cancel-safe: the same pinned future is polled in each iteration.
             () = &mut ended => return Ok(()),
-            // Cancel-safe. If the replaced process is still alive, it reconnects.
+            // Another process has connected with the same node id, so close this stream. If this stream's process is
+            // still alive, it will reconnect. Cancel-safe.
             () = permit.replaced() => return Ok(()),
         };
         match next {
@@ -113,7 +115,7 @@ async fn listen(
                     return Ok(());
                 }
             }
-            // The caller has learned its group id.
+            // The calling node repeats its handshake, because it has learned its group id since the first handshake.
             Some(Ok(Message { part: Some(message::Part::Hello(hello)) })) => {
                 if hello.from != said.from {
                     return Err(Status::invalid_argument(
@@ -224,8 +226,8 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// A test fixture: a founder that cannot reach its peers, with its gRPC service on loopback, and a client of that
-    /// service.
+    /// A test fixture: an initial member of a new group that cannot reach its peers, with its gRPC service on loopback,
+    /// and a client of that service.
     struct Stage {
         _dir: TempDir,
         log: Log,
@@ -290,8 +292,8 @@ mod tests {
         let refused = to_other.message().await.expect_err("refused");
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert!(refused.message().contains("another cluster's data"), "{refused}");
-        // The calling node learns its group id only after the handshake. The id differs from this node's id, so the
-        // stream is rejected then.
+        // Let the calling node send a second handshake, with a group id that differs from this node's group id. This
+        // node must then reject the stream.
         let learnt = Message { part: Some(message::Part::Hello(said(&[9; 16]))) };
         same.send(learnt).await.expect("open");
         let refused = to_same.message().await.expect_err("refused");

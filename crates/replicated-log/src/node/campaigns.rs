@@ -47,14 +47,16 @@ impl Node {
         self.election.hurry(ticks + patience);
         if let Some(request) = ignored {
             let from = request.from;
-            // Ignore errors. If raft accepts the request, it sends its response to the candidate.
+            // Pass the saved pre-vote request to raft again, now that this node has no leader. If raft rejects the
+            // request with an error, the request counts as a lost message.
             let _ = self.raw.step(request);
             self.stepped(from);
         }
     }
 
-    /// Saves a pre-vote request that raft will ignore because this node has a leader. The leader's next message
-    /// discards it.
+    /// Saves `message` if it is a pre-vote request that raft will ignore because this node has a leader. If the leader
+    /// is lost, [`Node::forget_leader`] processes the saved request. The next append or heartbeat from the leader
+    /// discards the saved request.
     pub(super) fn note_ignored(&mut self, message: &Message) {
         match MessageType::from_i32(message.msg_type) {
             Some(MessageType::MsgRequestPreVote) if self.leader().is_some() => {
@@ -79,7 +81,7 @@ impl Node {
         (leader != raft::INVALID_ID).then_some(leader)
     }
 
-    /// Returns whether [`Node::forget_leader`] has scheduled a campaign.
+    /// Returns whether an election is scheduled to start before the election timeout; see [`Node::forget_leader`].
     pub fn is_hurried(&self) -> bool {
         self.election.is_hurried()
     }

@@ -63,13 +63,15 @@ impl Node {
         Ok(())
     }
 
-    /// Proposes the group id if this node is the first leader of a new multi-node group.
+    /// Proposes a log entry that contains the group's id, if this node is the leader and the group has no id yet. This
+    /// happens only in a new group with several nodes.
     pub(super) fn found_group(&mut self) {
         if self.group().is_some() || self.leading.is_none() || self.founding == self.leading {
             return;
         }
         let group = self.config.group_if_founded;
-        // Proposing fails during a leadership transfer. `founding` then stays unchanged, so a later call tries again.
+        // The proposal fails during a leadership transfer. Record the term only on success, so that a later call
+        // proposes the group id again.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

@@ -148,7 +148,8 @@ fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static
             (!message.reject && message.term >= raft.term && message.index > last)
                 .then_some("the message acknowledges entries beyond the end of this node's log")
         }
-        // Raft would campaign immediately, and requires the whole log to be persisted when it wins.
+        // `MsgTimeoutNow` makes raft start an election immediately. Reject the message while entries are unsynced,
+        // because raft requires that the winner of an election has persisted its whole log.
         Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last).then_some(
             "the message transfers the leadership before this node has persisted its log",
         ),

@@ -35,7 +35,8 @@ impl Node {
             tokens.push(token);
             message.entries.push(Entry { data: payload, ..Entry::default() });
         }
-        // On a follower, raft would forward the proposal to the leader, and its outcome could not be tracked.
+        // Check that this node is the leader before passing the proposals to raft. On a follower, raft would forward
+        // them to the leader, and this node could not track their outcome.
         let refusal = self.refusal().or_else(|| {
             let fits = self.pending.len() + tokens.len() <= UNCOMMITTED_PROPOSALS;
             (!fits || self.raw.raft.step(message).is_err()).then_some(DropReason::Full)
@@ -53,8 +54,10 @@ impl Node {
         }
     }
 
-    /// Reports pending proposals as uncertain if this node may never learn their outcome: it was removed, or it has
-    /// had no leader for a long time. A node that was removed during a partition is not told, so it only sees the latter.
+    /// Reports the pending proposals as uncertain if this node may never learn their outcome. That is the case if the
+    /// node was removed from the group, or if it has had no leader for [`ABANDON_AFTER_TIMEOUTS`] election timeouts.
+    /// The second condition covers a node that was removed during a network partition, because such a node is never
+    /// told of its removal.
     pub(super) fn abandon_proposals(&mut self, emit: Emit<'_>) {
         if self.leader().is_some() {
             self.election.note_leader();

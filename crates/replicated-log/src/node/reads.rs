@@ -15,7 +15,8 @@ pub(crate) struct Reads {
     /// Reads that were not passed to raft yet, each identified by its caller's token. They will share the next read
     /// index request.
     waiting: Vec<u64>,
-    /// Unconfirmed read index requests: request number and tokens.
+    /// Read index requests that a majority has not confirmed yet. Each item has the request's sequence number and the
+    /// tokens of the reads that share the request.
     asked: VecDeque<(u64, Vec<u64>)>,
     /// Reads for which a majority has confirmed the leadership: the read index and the callers' tokens. The reads wait
     /// until the entries up to that index have been delivered to the application.
@@ -58,7 +59,8 @@ impl Reads {
         }
     }
 
-    /// Pops the next confirmed reads if their index is at most `delivered`. Returns the index and tokens.
+    /// Removes the oldest group of confirmed reads, if the log has delivered all entries up to their read index.
+    /// `delivered` is the index of the last delivered entry. Returns the read index and the callers' tokens.
     pub fn answer(&mut self, delivered: u64) -> Option<(u64, Vec<u64>)> {
         if self.confirmed.front()?.0 > delivered {
             return None;
@@ -68,7 +70,8 @@ impl Reads {
         Some((index, tokens))
     }
 
-    /// Removes and returns the unconfirmed reads after leadership is lost. Confirmed reads remain valid.
+    /// Removes the reads for which no majority has confirmed this node's leadership, and returns their tokens. Call
+    /// this after the leadership is lost. Reads that were already confirmed can still be answered.
     pub fn abandon(&mut self) -> Vec<u64> {
         let asked = self.asked.drain(..).flat_map(|(_, tokens)| tokens);
         let tokens: Vec<u64> = asked.chain(self.waiting.drain(..)).collect();
@@ -92,7 +95,8 @@ impl Node {
         emit(Effect::Tell(LogEvent::Dropped { token, reason }));
     }
 
-    /// Drops unconfirmed reads from a term that this node no longer leads.
+    /// If this node has lost the leadership since the pending reads were requested, reports the reads that no majority
+    /// has confirmed as dropped.
     pub(super) fn abandon_reads(&mut self, emit: Emit<'_>) {
         if self.is_leader() && self.raw.raft.term == self.reads_term {
             return;

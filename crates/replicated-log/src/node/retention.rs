@@ -4,12 +4,12 @@ use mezzo_store::WriteError;
 
 use super::Node;
 
-/// While a follower receives a snapshot, the leader keeps the entries that follow the snapshot. The log may then grow
-/// to this multiple of [`Config::retain_bytes`].
+/// Factor by which the log may exceed `Config::retain_bytes` while a follower receives a snapshot. The leader keeps
+/// the entries after the snapshot during that time, because the follower needs them next.
 const RETAIN_FOR_TRANSFERS: u64 = 4;
 
-/// Maximum log size in bytes of a single-node group. The limit is small because no follower needs old entries, and
-/// because RocksDB never flushes entries that are deleted this early to an SST file.
+/// Size in bytes above which a single-node group compacts its log. The size can be small, because no follower needs old
+/// entries. A small size also saves disk writes: the entries are deleted before RocksDB flushes them to an SST file.
 const RETAIN_ALONE: u64 = 256 << 10;
 
 impl Node {

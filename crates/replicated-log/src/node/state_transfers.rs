@@ -37,7 +37,7 @@ impl Node {
             self.stepped(from);
         }
         let outcome = self.drive(emit);
-        // If raft did not use the snapshot, dropping it here frees its temporary file.
+        // Drop the received snapshot in case raft did not install it. This frees the snapshot's temporary file.
         self.arrived = None;
         outcome
     }
@@ -52,7 +52,8 @@ impl Node {
         self.raw.report_snapshot(to, status);
     }
 
-    /// Replaces the state and the log with the received snapshot.
+    /// Installs the received snapshot: replaces the application's state with the snapshot, and discards all log
+    /// entries.
     pub(super) fn install(&mut self, ready: &Ready, emit: Emit<'_>) -> Result<(), LogError> {
         assert!(
             ready.entries().is_empty(),

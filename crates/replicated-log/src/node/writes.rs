@@ -74,7 +74,8 @@ impl Node {
         Ok(last)
     }
 
-    /// Finishes a former leader's pending writes, which raft requires before a campaign.
+    /// If this node is not the leader, waits for the writes that it left unsynced while it was the leader. Raft
+    /// requires that all entries are durable before the node starts an election.
     pub(super) fn settle_writes(&mut self) -> Result<(), LogError> {
         if !self.is_leader()
             && let Some(number) = self.await_writes()?

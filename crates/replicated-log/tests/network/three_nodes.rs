@@ -53,7 +53,8 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     until("the fourth's vote", || {
         let leader = leader_of(&nodes);
         let asked = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
-        // With a slow disk, these requests can fill the queue.
+        // Accept `Full`: the test repeats the promotion request, and with a slow disk the repeats can fill the log's
+        // queue.
         assert!(matches!(asked, Ok(()) | Err(ProposeError::Full)), "{asked:?}");
         nodes[&4].status().voters == [1, 2, 3, 4]
     });

@@ -44,7 +44,7 @@ fn both_reservation_formats_mean_the_same() {
             r#","reservations":[{"type":"STATIC","role":"a"},{"type":"DYNAMIC","role":"a/b"}]"#,
             "cpus(a)(dynamic a/b):1",
         ),
-        // Both reservation formats are set, and they agree.
+        // The message has both the older `role` field and the newer `reservations` list, and the two do not conflict.
         (r#","role":"web","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
         (r#","role":"*","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
     ];

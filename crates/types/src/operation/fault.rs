@@ -112,7 +112,8 @@ pub enum OperationFault {
 /// The reason why a conversion cannot be applied.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ConversionError {
-    /// Some resources are missing. `left` contains only the kinds of resources in `wanted`.
+    /// Some of the `wanted` resources are not available. `left` lists the available resources that match a wanted
+    /// resource in all but amount.
     #[error("it needs {wanted}, but only {left} is available")]
     Missing { wanted: Resources, left: Resources },
     #[error(

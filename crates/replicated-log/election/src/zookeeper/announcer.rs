@@ -50,7 +50,8 @@ pub struct AnnouncerStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Requests {
     desired: DesiredState,
-    /// Number of times that this master became leader.
+    /// Number of calls to [`Announcer::lead`]. An increase tells the background task that this master has become the
+    /// leader again.
     leads: u64,
     /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to the end of the list
     /// of masters.
@@ -156,7 +157,8 @@ impl Keeper {
             let opened = {
                 let opening = session::open(&self.url, self.session_timeout);
                 tokio::select! {
-                    // Cancel-safe: an unfinished session has no znodes.
+                    // Cancel-safe: a ZooKeeper session that is still being opened has created no znodes, so nothing
+                    // needs cleaning up.
                     opened = opening => opened,
                     () = gone(&mut self.requests) => return,
                 }
@@ -206,7 +208,8 @@ impl Keeper {
         }
     }
 
-    /// Reads the znodes, then performs one step or waits for a change.
+    /// Reads the masters' znodes. Then creates or deletes one znode to bring this master's znode closer to its desired
+    /// state, or waits for a change if there is nothing to do.
     async fn tend(&mut self, client: &Client, steps: &mut u32) -> Result<(), Interrupted> {
         let requests = *self.requests.borrow_and_update();
         if requests.leads != self.noted.leads {
@@ -218,8 +221,8 @@ impl Keeper {
         self.noted = requests;
         let Some((nodes, contents, changed)) = self.read_znodes(client, requests.desired).await?
         else {
-            // The parent znode does not exist. This master should not be announced now, so it does not create the
-            // parent.
+            // The parent znode of the masters' znodes does not exist, and this master currently wants no znode. Leave
+            // the parent missing, and wait for the next request.
             self.publish(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),
@@ -385,7 +388,8 @@ fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
     nodes.iter().zip(addresses).map(place).collect()
 }
 
-/// Waits until the handle is dropped, without marking new requests as seen.
+/// Waits until the [`Announcer`] is dropped. Watches a clone of `requests`, so that the caller still sees new requests
+/// as unread.
 async fn gone(requests: &mut watch::Receiver<Requests>) {
     let mut requests = requests.clone();
     while requests.changed().await.is_ok() {}

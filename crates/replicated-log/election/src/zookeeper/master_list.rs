@@ -41,7 +41,8 @@ impl MasterListWatcher {
         MasterListWatcher(receiver)
     }
 
-    /// Waits for the first result or error, and returns the latest state. Cancel-safe.
+    /// Waits until the first attempt to read the masters' znodes has succeeded or failed, and returns the latest list
+    /// of masters. Cancel-safe.
     pub async fn first(&mut self) -> MasterList {
         let is_known =
             |master_list: &MasterList| master_list.has_looked || master_list.problem.is_some();
@@ -66,7 +67,8 @@ impl MasterListWatcher {
             self.0.wait_for(|master_list| wanted(master_list)).await.ok().map(|seen| seen.clone());
         match seen {
             Some(master_list) => master_list,
-            // Unreachable in practice: the task outlives all receivers.
+            // The watching task has stopped. This should not happen, because that task runs until all receivers are
+            // dropped.
             None => std::future::pending().await,
         }
     }

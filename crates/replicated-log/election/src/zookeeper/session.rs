@@ -79,7 +79,7 @@ fn refusal(url: &ZooKeeperUrl) -> String {
     }
 }
 
-/// Waits until the connection is back or the session is over. Cancel-safe.
+/// Waits until the client has reconnected to ZooKeeper, or until its session has ended. Cancel-safe.
 pub(super) async fn settled(client: &Client) {
     let mut states = client.state_watcher();
     let mut state = states.state();
