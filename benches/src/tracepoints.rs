@@ -23,7 +23,7 @@ pub const SYNCS: &[&str] = &[
     "syscalls/sys_enter_msync",
 ];
 
-/// Every system call.
+/// The tracepoint that fires on entry to every system call.
 pub const CALLS: &[&str] = &["raw_syscalls/sys_enter"];
 
 /// A temporary tracefs mount.

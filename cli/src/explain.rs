@@ -77,7 +77,7 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
 struct ExplanationRow {
     framework: String,
     role: String,
-    /// Number of frameworks ahead in the allocation order; null if this framework wants no offers.
+    /// Number of frameworks that the allocator considers before this framework; null if this framework wants no offers.
     before: Option<u64>,
     weight: f64,
     dominant_resource: Option<String>,
@@ -141,8 +141,8 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     rows
 }
 
-/// Returns the reason why a framework gets no offers, for the case that the master's explanation lists no agents for
-/// it.
+/// Returns the reason why a framework gets no offers. Used when the master's explanation lists no agents for the
+/// framework.
 fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),

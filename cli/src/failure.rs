@@ -175,7 +175,7 @@ impl From<ConnectError> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
-        // Errors of the HTTP/2 protocol arrive with code 500.
+        // Also treat code 500 as an unavailable master, because the SDK reports HTTP/2 protocol errors with that code.
         let is_master_unavailable = matches!(
             &error,
             OperatorError::Lost { server: ServerKind::Master, .. }

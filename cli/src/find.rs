@@ -216,8 +216,8 @@ pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentI
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, away])? })
 }
 
-/// Like [`agent_id`], for irreversible commands: registered agents take no precedence, so a host with several
-/// agents is rejected as ambiguous.
+/// Like [`agent_id`], but fails if several agents match, even if only one of them is registered. Irreversible commands
+/// use this function, so that they never pick the wrong agent of a host.
 pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (mut all, away) = agents(master).await?;
     all.extend(away);

@@ -33,12 +33,12 @@ pub(crate) fn stderr() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stderr().as_fd().try_clone_to_owned()?.into()))
 }
 
-/// The reason why a copy is incomplete.
+/// The reason why copying a file from a task's sandbox stopped before the end.
 #[derive(Debug)]
 pub(crate) enum Interrupted {
     /// The output pipe was closed.
     ReaderGone,
-    /// The copy could not be written.
+    /// Writing to the destination of the copy failed.
     Write(std::io::Error),
     /// The agent refused the request or was unavailable for too long.
     Read(String),

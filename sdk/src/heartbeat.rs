@@ -10,8 +10,8 @@ const MISSED_HEARTBEATS: u32 = 5;
 /// Upper bound on the heartbeat interval that a server announces.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Tracks the heartbeats of one stream. There is no deadline until a heartbeat is announced or
-/// received, because some servers rely on gRPC keep-alive instead.
+/// Detects that a server has stopped sending heartbeats on one stream. The timeout starts only once the server
+/// announces a heartbeat interval or sends a heartbeat, because some servers use gRPC keep-alive instead.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     /// Heartbeat interval to assume if the server does not announce it.

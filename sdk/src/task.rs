@@ -271,8 +271,8 @@ impl Task {
 
     fn command_message(&self) -> v1::CommandInfo {
         let mut command = self.command.clone();
-        // Clear `value`, which `argv` set to the same program as `arguments[0]`. With an image, Docker's rules pass
-        // both fields to the entrypoint, which would get that item twice.
+        // `Task::argv` stores the program both in `value` and in `arguments[0]`. For a task with an image, the agent
+        // passes both fields to the entrypoint. Clear `value`, so that the program does not appear twice.
         if self.image.is_some() && command.shell != Some(true) {
             (command.shell, command.value) = (Some(false), None);
         }

@@ -81,7 +81,9 @@ fn messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
     pool.all_messages().filter(|message| message.package_name() == PACKAGE).collect()
 }
 
-/// Returns the parts of a message that cases must cover: each field, and each non-zero value of this package's enums.
+/// Returns the fields and enum values of a message that the test cases must cover, as pairs of field name and enum
+/// number. A field whose enum is from the storage package has one pair per non-zero value. Any other field has one pair
+/// with the number 0.
 fn parts(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     let parts_of = |field: FieldDescriptor| match field.kind() {
         Kind::Enum(values) if values.package_name() == PACKAGE => {
@@ -106,7 +108,8 @@ fn parts_shown(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
     shown.collect()
 }
 
-/// Builds a message that sets some of the `missing` parts and nothing else.
+/// Builds a message for a new test case. It sets only fields and enum values from `missing`, which lists those that no
+/// case covers yet.
 fn sample(message: &MessageDescriptor, missing: &BTreeSet<(String, i32)>) -> DynamicMessage {
     let mut sample = DynamicMessage::new(message.clone());
     for field in message.fields() {
@@ -156,8 +159,9 @@ fn value(field: &FieldDescriptor) -> Value {
     if field.is_list() { Value::List(vec![value]) } else { value }
 }
 
-/// Builds a sample message. A message of Mezzo's storage package gets all its fields. A message of Mesos' API, which
-/// `vectors` already tests, omits optional fields that nest messages more than one level deep.
+/// Builds a message filled with sample values. For a message of Mezzo's storage package, sets all fields. For a message
+/// of Mesos' API, skips each optional field whose own type contains further messages; the module `vectors` already
+/// tests those messages.
 fn whole(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {

@@ -55,7 +55,8 @@ fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<Said>> {
     record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Relays each direction in its own thread. Both threads share the connection's pending calls, oldest first.
+/// Forwards traffic between a client and a daemon, with one thread per direction. The threads share a list of the calls
+/// that await a response, oldest first, to match each response to its call.
 fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let clone = |stream: &TcpStream| stream.try_clone().expect("the socket should be duplicated");

@@ -183,7 +183,8 @@ fn pymesos_authenticates() {
 #[test]
 fn agent_authenticates_operators_and_executors() {
     let keys = Keys::new();
-    // The master must know the CLI's principal too, because it issues the tokens for the agent.
+    // Give the master the operator's credentials too. The CLI authenticates with the master to get an access token for
+    // the agent.
     let master_flags = vec![
         keys.flag("credentials", "known"),
         "--authenticate-http-readonly=false".to_owned(),

@@ -74,7 +74,8 @@ fn has_a_torn_log(cluster: &mut Cluster) {
     assert!(!cluster.logs().contains("damaged"), "{}", cluster.logs());
 }
 
-/// Makes the store immutable, because file modes do not restrict root.
+/// Checks that the agent refuses to start if its store is not writable. Uses `chattr +i`, because file modes do not
+/// restrict root.
 fn may_not_write(cluster: &mut Cluster) {
     cluster.kill_agent().expect("the agent should be killed");
     let store = cluster.agent_work_dir().join("meta");
@@ -89,7 +90,8 @@ fn may_not_write(cluster: &mut Cluster) {
     cluster.start_agent().expect("the agent should start");
 }
 
-/// Corrupts the middle of the log, before synced records, so the damage cannot be a torn tail.
+/// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damage, so it cannot be
+/// mistaken for an incomplete last write.
 async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let syncs = |cluster: &Cluster| {
         let snapshot = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
@@ -217,7 +219,7 @@ async fn agent_recovers_from_exhausted_quota() {
     probe.launch(task("doomed").shell("sleep 1000"));
     let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
     disk.fill().expect("the disk should fill up");
-    // Write more than the store's log has preallocated.
+    // Launch large tasks, so that the agent needs more space than its store has preallocated for the write-ahead log.
     let many = (0..80).map(|number| format!("large-{number}"));
     for id in many.clone() {
         probe.launch(

@@ -208,7 +208,8 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     let text = match kind {
         Kind::Stream if answer.code == 200 => answer.chunk(),
         Kind::GrpcStream if by_status.is_none() => {
-            // The response to SUBSCRIBE, which is ten bytes long, may arrive before the first event. Read past it.
+            // Read more than ten bytes, to include the first event. The ten-byte response to SUBSCRIBE may arrive
+            // before that event.
             let mut events = Vec::new();
             while events.len() <= 10 {
                 events.extend(answer.chunk());
@@ -294,8 +295,8 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     orders
 }
 
-/// Returns mutating requests for Mesos' legacy endpoints. They reuse the bodies of the v1 calls in `orders`, so they
-/// change nothing beyond what those calls change afterwards.
+/// Returns the state-changing requests for Mesos' legacy endpoints. They reuse the bodies of the v1 calls in `orders`,
+/// which the test sends afterwards. The legacy requests therefore cause no additional changes.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn old_orders(
     fixture: &Fixture,
@@ -305,8 +306,8 @@ fn old_orders(
         let found = orders.iter().find(|(kind, _)| *kind == of);
         found.expect("the call type should be listed").1[name].to_string()
     };
-    // These forms name a nonexistent agent, so they change nothing. They still test authorization, which the master
-    // checks before it looks up the agent.
+    // These form-encoded requests name a nonexistent agent, so they change nothing. They still test authorization,
+    // which the master checks before it looks up the agent.
     let form = |of: Type, name: &str| format!("slaveId=nobody&{name}={}", part(of, name));
     vec![
         ("PUT", "/weights", part(Type::UpdateWeights, "weight_infos")),

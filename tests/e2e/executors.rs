@@ -192,7 +192,8 @@ fn containers_of(cluster: &Cluster) -> BTreeSet<String> {
     cluster.container_cgroups().iter().filter_map(name).collect()
 }
 
-/// Uses a longer executor reregistration timeout than Mesos, because pymesos sleeps between its attempts.
+/// Returns cluster options that give executors 15 seconds to reregister after an agent restart. Mesos' default is too
+/// short, because pymesos sleeps between its attempts.
 fn patient() -> Options {
     Options {
         agent_flags: vec!["--executor-reregistration-timeout=15secs".to_owned()],

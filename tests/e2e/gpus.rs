@@ -15,8 +15,8 @@ const ISOLATION: &str = "cpu,memory,pids,namespaces,devices,gpus";
 const MAJOR: u64 = 195;
 const MINORS: [u64; 2] = [240, 241];
 
-/// Task script that records the nodes it may open and the GPUs in `MEZZO_GPUS`. It repeats this when the file `again`
-/// appears.
+/// Task script that records the GPU device nodes that it may open, and the GPUs in `MEZZO_GPUS`. It repeats this when
+/// the file `again` appears.
 const LOOK: &str = r#"
 look() {
     for gpu in gpu0 gpu1; do
@@ -48,7 +48,8 @@ fn cluster(ebpf: &str) -> Cluster {
     cluster
 }
 
-/// Reads a task's report: the nodes that it may open, and its assigned GPUs.
+/// Reads the report file that a test task wrote. Returns the GPU device nodes that the task may open, and the GPUs
+/// assigned to it.
 fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<String>) {
     let path = cluster.directory().join(format!("{task}.{time}"));
     let text = cluster.wait("a task to report its GPUs", |_| std::fs::read_to_string(&path).ok());

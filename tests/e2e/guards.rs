@@ -32,7 +32,8 @@ fn python(program: &str) -> [String; 3] {
     ["python3".to_owned(), "-c".to_owned(), format!("{DEEP}{program}")]
 }
 
-/// Isolators without confinement, because these tasks must be able to create cgroups.
+/// Agent flag that leaves out the `confinement` isolator, which would prevent the tasks of these tests from creating
+/// cgroups.
 const ISOLATION: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
 
 fn enforcing(more: &[&str]) -> Options {
@@ -123,7 +124,8 @@ async fn port_enforcement_continues_without_agent() {
         cluster.start_agent().expect("the agent should restart");
         go_on(&mut cluster);
     }
-    // With the `observe` policy the bind succeeds, which ends the prober.
+    // Restart the agent with `--ports-policy=observe`, which allows the bind. The task `prober` expects every bind to
+    // be denied, so it then fails.
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     go_on(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];

@@ -233,7 +233,8 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next(), "0");
-    // The client connects if it is told that `nobody`, who runs the listener, is the master's user.
+    // The fake master runs as the user `nobody`. Once the client is configured to trust that user, it sends its
+    // request.
     let said = ask("nobody");
     assert!(!said.contains("runs as user") && next() != "0", "{said}");
 }

@@ -85,7 +85,8 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     masters.start(survivor, &[]).expect("the master should start alone");
     assert_eq!(masters.leader().expect("a master should be leader"), survivor);
     assert_eq!(weight(&masters, survivor), Some(2.5));
-    // A master of the old group now belongs to a different cluster.
+    // After the recovery, the survivor forms a new cluster. A master that still has its old data must be rejected as a
+    // member of another cluster.
     masters.start_founder(other).expect("the master should start with its old data");
     until_logged(&mut masters, "another cluster's data");
     masters.end(other, SIGKILL).expect("the master should exit");

@@ -176,7 +176,7 @@ fn leader_hands_over_and_removed_master_exits() {
             masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("the wait should succeed");
-    // Use SIGCONT, which terminates nothing, to wait for the removed master to exit on its own.
+    // Wait for the removed master to exit on its own. `end` needs a signal to send, so pass the harmless SIGCONT.
     masters.end(next, Signal::SIGCONT).expect("the master should exit");
     let leader = masters.leader().expect("a remaining master should be leader");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("mezzo should run");

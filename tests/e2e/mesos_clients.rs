@@ -153,7 +153,8 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     );
 }
 
-/// A client that tries a streaming call accepts only the streaming media type. It must still get 501.
+/// A client that makes a streaming call sends `Accept: application/recordio`. If the call is not supported, the
+/// response must be 501, not an error about that header.
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -9,7 +9,8 @@ use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};
 
-/// Marks a silent agent unreachable after three seconds, and a disconnected agent after two.
+/// Returns cluster options with short timeouts. The master marks an agent unreachable after three seconds of missed
+/// pings, or two seconds after the agent disconnects.
 fn impatient() -> Options {
     let flags = [
         "--agent-ping-timeout=1secs",

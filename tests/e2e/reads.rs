@@ -162,7 +162,8 @@ fn master_answers_read_calls_in_json_and_protobuf() {
         let answer = call(address, json!({"type": name})).json();
         assert_eq!(answer["type"], name);
         assert!(answer[field].is_object(), "{name}: {answer}");
-        // Compare only the type, because the state may change between the two calls.
+        // Repeat the call in protobuf. Compare only the response's type, because the cluster's state may have changed
+        // since the JSON call.
         let protobuf = call_protobuf(address, kind);
         assert_eq!(protobuf.r#type().as_str_name(), name);
     }

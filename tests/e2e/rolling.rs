@@ -30,7 +30,8 @@ impl Older {
     }
 }
 
-/// Returns each master's release, its newest supported format, and the cluster's current format.
+/// Returns, for each master: its release, the newest registry format that it supports, and the registry format that the
+/// cluster uses.
 fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
     let output = masters.mezzo(&["--output", "json", "masters"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;

@@ -182,7 +182,7 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
             "the sandbox should be kept until the GC delay has passed"
         );
     }
-    // The sandbox is only scheduled for removal after the terminal update was sent.
+    // Poll, because the agent schedules a sandbox for removal only after it has sent the task's terminal update.
     let filed =
         |cluster: &Cluster| (metric(cluster, "gc/path_removals_pending") >= 2.0).then_some(());
     cluster

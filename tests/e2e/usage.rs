@@ -42,7 +42,7 @@ fn only(json: &[u8]) -> serde_json::Value {
 async fn all_interfaces_report_same_usage() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // Holds 20 MB and uses as much CPU as it is allowed.
+    // This script keeps 20 MB of memory allocated and runs a busy loop.
     let script = "head -c 20000000 /dev/zero | tail -c 20000000 | (sleep 1000; cat) & \
                   while :; do :; done";
     probe.launch(task("hungry").cpus(0.3).mem(128.0).shell(script));

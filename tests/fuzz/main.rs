@@ -25,7 +25,8 @@ const FRESH: Duration = Duration::from_secs(3);
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
 
-/// Peak memory is measured per process, so a single test runs the targets in sequence.
+/// Runs all fuzz targets in sequence. They cannot be separate, parallel tests, because peak memory is measured for the
+/// whole process.
 #[test]
 fn targets_do_not_panic_or_exceed_memory_limit() {
     let fresh = match std::env::var("MEZZO_FUZZ_SEED") {

@@ -25,7 +25,8 @@ impl Leftovers {
     pub(crate) fn processes(&self) -> Vec<i32> {
         let own = i32::try_from(std::process::id()).unwrap_or(0);
         let directory = self.directory.as_os_str().as_encoded_bytes();
-        // `mezzo-memory` shares the master's memory, and so its command line. It exits when the master does.
+        // `mezzo-memory` is a child of the master that shares the master's address space, and so has the same command
+        // line. It exits when the master does, so it is not listed.
         let is_keeper = |pid: &i32| {
             let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
             name.is_ok_and(|name| name.trim_end() == "mezzo-memory")
@@ -99,7 +100,8 @@ impl Leftovers {
     }
 }
 
-/// Removes the pinned eBPF objects, which detaches the programs. `pins` has one flat subdirectory for each map layout.
+/// Removes the eBPF objects that are pinned below `pins`, which detaches the programs. `pins` has one subdirectory for
+/// each format version of the eBPF maps.
 fn remove_pins(pins: &Path) {
     let list = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
     for layout in list(pins) {

@@ -40,7 +40,7 @@ impl Network {
         let hosts = (0..count).map(|_| Host::new()).collect::<Result<Vec<_>>>()?;
         for (number, host) in hosts.iter().enumerate() {
             host.run(|| {
-                // The kernel identifies a namespace by the id of a thread in it.
+                // `ip link … netns` selects a network namespace by the id of a thread in it, so get this thread's id.
                 let thread = nix::unistd::gettid();
                 switch.run(|| {
                     ip(&format!("link add port{number} type veth peer name wire netns {thread}"))?;

@@ -60,7 +60,7 @@ impl Wire {
     pub fn new() -> Result<Wire> {
         let wire = Wire { near: Host::new()?, far: Host::new()? };
         wire.far.run(|| {
-            // The kernel identifies a namespace by the id of a thread in it.
+            // `ip link … netns` selects a network namespace by the id of a thread in it, so get this thread's id.
             let thread = nix::unistd::gettid();
             wire.near.run(|| {
                 ip(&format!("link add wire type veth peer name wire netns {thread}"))?;

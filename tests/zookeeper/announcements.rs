@@ -27,7 +27,8 @@ async fn raft_leader_is_always_listed_first() {
         until(board.status(), "master 3 is listed first", leads(3, 3)).await;
     }
     finds(&detector, 3).await;
-    // A new leader does not wait for the former leader to step down.
+    // Master 2 announces itself as leader while master 3 still claims to lead. Master 2 must be listed first without
+    // waiting for master 3 to step down.
     boards[1].lead();
     until(boards[0].status(), "master 2 is listed first", |status| {
         leads(2, 3)(status) || leads(2, 2)(status)

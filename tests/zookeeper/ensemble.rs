@@ -101,7 +101,7 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(2)).await;
-    // The clients expire their sessions locally while the server is paused.
+    // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its session as expired.
     ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
     for board in [&leader, &follower] {
         until(board.status(), "the master's session expires", |status| {

@@ -70,7 +70,7 @@ async fn until(
     found.unwrap_or_else(|| panic!("{what}: {:?}", *status.borrow()))
 }
 
-/// Returns the masters' addresses in order.
+/// Returns the masters' addresses in the order in which ZooKeeper lists them.
 fn order(status: &AnnouncerStatus) -> Option<Vec<Address>> {
     let places = status.order.as_ref()?;
     places.iter().map(|place| place.address.clone()).collect()
@@ -80,7 +80,7 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
-/// Returns a predicate that holds if exactly `of` masters are listed and master `number` is the first.
+/// Returns a predicate that holds if ZooKeeper lists exactly `of` masters, with master `number` first.
 fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == of && order[0] == address(number))

@@ -39,7 +39,8 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
         }
         let known = order.first().cloned();
         let news = tokio::time::timeout_at(deadline, detector.leader_other_than(known.as_ref()));
-        // The detector only reports leader changes, so poll for the followers.
+        // Wait only briefly and then look again. The detector signals a change of the leader, but not a change of the
+        // followers.
         let soon = tokio::time::timeout(patience(1) / 10, news).await;
         assert!(
             !matches!(soon, Ok(Err(_))),
@@ -168,7 +169,8 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
     let before = lead(&mut masters);
     order_behind(masters.address(before.0), &url).await;
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
-    // The ZooKeeper client logs this only when it abandons a session.
+    // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this text only when it gives
+    // up a session.
     until_all_say(&mut masters, "fail to connect to cluster");
     let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());

@@ -14,7 +14,7 @@ pub enum Flow {
     Stopped,
 }
 
-/// Listens on loopback and forwards to one address.
+/// A TCP proxy on loopback that forwards to one server and can pause the traffic.
 pub struct Valve {
     pub address: SocketAddr,
     flow: watch::Sender<Flow>,

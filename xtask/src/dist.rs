@@ -140,8 +140,8 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
         completion.args(["completion", shell]);
         tree.place(place, false, cargo::read(completion)?.as_bytes())?;
     }
-    // Bundle the libraries only after the binary was last run: afterwards it loads them from paths that exist only once
-    // the package is installed.
+    // Bundle the libraries only after the last use of the binary above. Bundling makes the binary load its libraries
+    // from paths that exist only once the package is installed.
     for binary in &binaries {
         libraries::bundle(&tree, binary)?;
     }

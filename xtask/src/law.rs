@@ -173,7 +173,8 @@ impl Workspace {
             workspace.members.insert(name.to_owned(), member);
         }
         for name in PURE {
-            // `cargo metadata` would unify the features of all members.
+            // Use `cargo tree` for one package. `cargo metadata` would merge the features of all workspace members, and
+            // so list dependencies that this crate does not have by itself.
             let arguments = ["tree", "--package", name, "--edges", "normal", "--prefix", "none"];
             let tree = cargo::read(cargo::command(arguments))?;
             let all = tree.lines().filter_map(|line| line.split_whitespace().next());

@@ -41,7 +41,8 @@ pub fn run(full: bool) -> Result<()> {
             let count = full.then_some(ALL_OUTAGES);
             outages::run(&outages::Options { count, ..outages::Options::default() })
         });
-        // Built separately, so that no other binary contains the deliberate bugs.
+        // The feature `deliberate-bugs` compiles in known bugs that the simulation must find. Build that test
+        // separately, so that no other binary contains these bugs.
         let feature = ["--features", "mezzo-tests-sim/deliberate-bugs"];
         let arguments = ["test", "--workspace", "--locked", "--test", "deliberate_bugs"];
         steps.run("deliberate bugs", || {

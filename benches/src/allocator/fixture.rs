@@ -96,7 +96,8 @@ impl Fixture {
     }
 }
 
-/// `cycle` ignores timeouts, such as filter expiries, that are further away than this.
+/// Time horizon of `Fixture::cycle`. It does not advance the virtual clock to an allocator timeout that is further away
+/// than this, such as the expiry of a long decline filter.
 const SOON_NS: u64 = 60_000_000_000;
 
 pub fn machine() -> Result<Resources> {

@@ -11,7 +11,7 @@ use super::fixture::{Fixture, machine};
 use super::plot::{self, Line};
 use crate::result::{Times, median};
 
-/// Fixed sizes for the dimensions that do not grow.
+/// Number of agents and, below, of frameworks in the series of the plot that vary another quantity.
 const AGENTS: usize = 5_000;
 const FRAMEWORKS: usize = 500;
 const SIZES: [usize; 7] = [50, 200, 800, 3_200, 12_800, 25_600, 51_200];
@@ -74,7 +74,8 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
         let (again, _) = fixture.cycle();
         events.add(begin.elapsed());
         ensure!(again.len() == 1, "expected one offer after a task ended, got {}", again.len());
-        // Restore the original allocation, because a later iteration may free it again.
+        // Give the resources back to the task's original framework, because a later iteration may end the same task
+        // again.
         fixture.decline(&again, None);
         fixture.hold(&task);
     }

@@ -271,7 +271,7 @@ fn events(
     Ok(())
 }
 
-/// Measures cycles in which every agent has a unique reservation label or persistent volume.
+/// Measures allocation cycles in a cluster where every agent has a unique reservation label or persistent volume.
 fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let (agents, frameworks) = if sizes.quick { (1_000, 100) } else { (10_000, 1_000) };
     let machine = machine()?;
@@ -307,8 +307,8 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
-/// A version of Mesos' `LargeAndSmallQuota`, with one agent per role. Every tenth role has a quota
-/// of five machines; the other roles have a quota of one machine.
+/// Measures allocation cycles with quotas, modelled on Mesos' benchmark `LargeAndSmallQuota`. The cluster has one agent
+/// per role. Every tenth role has a quota of five machines; the other roles have a quota of one machine.
 fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let all = [
         (30, "allocator/quota-30", "Mesos 1.9: no figure"),

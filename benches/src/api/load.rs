@@ -59,7 +59,8 @@ struct Shared {
 pub struct Load {
     shared: Arc<Shared>,
     counts: watch::Receiver<Counts>,
-    /// One permit per task to launch. Frameworks that hold an offer take the permits.
+    /// Holds one permit for each task that is still to be launched. A framework that has an offer takes a permit for
+    /// each task that it launches.
     due: Arc<Semaphore>,
     stop: watch::Sender<bool>,
     working: JoinSet<Result<()>>,

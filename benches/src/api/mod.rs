@@ -38,7 +38,8 @@ struct Sizes {
     guarded: guarded::Size,
 }
 
-/// Selects the full sizes that the docs quote, or the quick sizes, which take minutes.
+/// Returns the benchmark parameters, such as the number of agents: `QUICK` for a run with `--quick`, otherwise `FULL`.
+/// The docs quote the results of `FULL`.
 fn sizes(sizes: &launch::Sizes) -> &'static Sizes {
     if sizes.quick { &QUICK } else { &FULL }
 }
@@ -80,7 +81,7 @@ static QUICK: Sizes = Sizes {
 /// The callback that receives each measurement.
 type Report<'a> = &'a mut dyn FnMut(Measurement);
 
-/// `api/state`.
+/// Runs the benchmark `api/state`.
 ///
 /// # Errors
 /// Like all benchmarks here, fails if the master or the agents cannot start or misbehave.

@@ -34,7 +34,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, Runs::Nothing).await?;
     fixture.join(size.agents, "cpus:16;mem:16384")?;
-    // The first batch fills the master's history of completed tasks.
+    // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks, so the size of the
+    // state stays the same during the measurements.
     batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
     for (name, pause, goal, how) in [

@@ -160,13 +160,13 @@ impl Keys {
         })?)
     }
 
-    /// The flags of an agent.
+    /// Returns the TLS flags for an agent.
     pub fn of_agent(&self) -> Vec<String> {
         let files = [("tls-ca", "ca.pem"), ("tls-cert", "bench.pem"), ("tls-key", "bench-key.pem")];
         files.map(|(name, file)| self.flag(name, file)).into()
     }
 
-    /// The flags of a master.
+    /// Returns the TLS and ACL flags for a master.
     pub fn of_master(&self) -> Vec<String> {
         [self.of_agent(), vec![self.flag("acls", "acls")]].concat()
     }

@@ -31,8 +31,8 @@ pub struct Size {
 const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
 /// Number of updates per task: TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
 const UPDATES_PER_TASK: u32 = 3;
-/// Only every nth watcher decodes events. The rest count bytes, so that this process is not the
-/// bottleneck.
+/// Only one in this many watchers (event subscribers) decodes the events. The other watchers only count bytes, so that
+/// the benchmark process is not the bottleneck.
 const DECODES: usize = 50;
 const FRAMEWORKS: usize = 10;
 /// Mean run time of tasks: long enough for TASK_RUNNING to be acknowledged before they end.
@@ -150,7 +150,8 @@ async fn watch_events(
         if seen.recording.load(Ordering::Relaxed) {
             seen.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
-        // Every watcher decodes the first event. After that, most only count bytes.
+        // Every watcher decodes events until it has seen SUBSCRIBED. After that, only watchers with `decodes` set do
+        // so.
         if subscribed.is_none() && !decodes {
             continue;
         }

@@ -50,7 +50,8 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         with.push(work.nanoseconds(EVENTS)?);
         accounting.discard()?;
     }
-    // Each datagram is sent and received.
+    // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent and again when it
+    // is received.
     let costs =
         Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
     let said = by_kernel(fixture, &mut work, false, &["egress", "ingress"])?;
@@ -158,7 +159,8 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     Ok(())
 }
 
-/// Compares a snapshot of all tasks with reading the closest equivalent cgroup files of each task.
+/// Measures the time to read the eBPF counters of all tasks. The baseline reads the cgroup files with the most similar
+/// data, for each task.
 fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let groups = fixture.crowd(sizes.crowd)?;
@@ -169,7 +171,7 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     let (mut ours, mut theirs, mut times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         let (begin, before) = (Instant::now(), own_nanoseconds()?);
-        // A single snapshot is faster than the clock's resolution.
+        // Repeat the snapshot and take the average, because one snapshot is too short for the CPU clock's resolution.
         for _ in 0..REPEATS {
             let all = accounting.snapshot()?;
             anyhow::ensure!(

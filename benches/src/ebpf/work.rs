@@ -36,7 +36,7 @@ impl Work {
         Ok(Work { child, commands, answers: BufReader::new(answers) })
     }
 
-    /// Runs `events` events and returns the CPU time per event.
+    /// Runs `events` iterations of the workload and returns the CPU time per iteration, in nanoseconds.
     ///
     /// # Errors
     /// The workload failed.
@@ -57,8 +57,8 @@ impl Drop for Work {
     }
 }
 
-/// The child's main loop: reads an event count per line from stdin, and prints the CPU time per
-/// event.
+/// The child's main loop. Each line on stdin gives a number of iterations of the workload to run. The child answers
+/// each line with the CPU time per iteration.
 ///
 /// # Errors
 /// The name is unknown, or a system call fails.
@@ -84,7 +84,7 @@ pub fn serve(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Each event sends and receives one datagram.
+/// Returns a workload function. Each call sends and receives one UDP datagram over loopback.
 fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let (here, there) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
     here.connect(there.local_addr()?)?;
@@ -96,7 +96,8 @@ fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
     }))
 }
 
-/// Each event is a round trip between two threads on the same CPU.
+/// Returns a workload function. Each call sends a byte to another thread on the same CPU and waits for the reply, which
+/// takes two context switches.
 fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let (mut here, mut there) = UnixStream::pair()?;
     std::thread::spawn(move || {
@@ -120,8 +121,8 @@ const NUMBERS: usize = 4096;
 const WRITE_EACH: u32 = 8;
 const SPAWN_EACH: u32 = 64;
 
-/// Each event is a TCP request to another thread, which computes a response and sometimes writes a
-/// file or starts a process.
+/// Returns a workload function. Each call sends a TCP request to another thread. That thread computes a response, and
+/// sometimes writes a file or starts a process.
 fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = TcpStream::connect(listener.local_addr()?)?;

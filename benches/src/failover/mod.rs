@@ -222,7 +222,8 @@ impl Fixture {
         Ok(written?.duration_since(failed_at))
     }
 
-    /// Retries a write at the masters other than `dead`. The task returns the time of success.
+    /// Spawns a Tokio task that tries to set a role weight at each master other than `dead`, until a write succeeds.
+    /// The Tokio task returns the time of that success.
     fn write(&mut self, dead: usize) -> tokio::task::JoinHandle<Result<Instant>> {
         self.writes += 1;
         let weight = f64::from(self.writes) + 0.5;

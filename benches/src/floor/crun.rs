@@ -26,7 +26,7 @@ while read count; do
 done
 "#;
 
-/// A shell that runs containers whenever it is asked to.
+/// A shell process that runs containers with `crun` on request. It is a baseline for the launch benchmarks.
 pub struct Crun {
     child: Child,
     commands: Option<ChildStdin>,

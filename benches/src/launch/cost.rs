@@ -34,7 +34,8 @@ pub(super) async fn measure(
         Ok([
             counters::cpu_seconds(master, false)?,
             counters::cpu_seconds(agent, false)?,
-            // The launcher reaps the containers, so their CPU time counts as its children's.
+            // The launcher reaps the containers. Their CPU time is therefore included in the launcher's CPU time for
+            // children.
             counters::cpu_seconds(launcher, true)? + counters::cpu_seconds(zygote, false)?,
         ])
     };

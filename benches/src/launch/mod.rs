@@ -38,7 +38,8 @@ pub struct Sizes {
     pub crun: usize,
     /// Number of times that each daemon is started.
     pub starts: usize,
-    /// Number of running tasks in the `crowd` measurements.
+    /// Number of tasks that run at the same time while exit latency, memory per task, idle CPU and agent recovery are
+    /// measured (module `crowd`).
     pub crowd: usize,
     /// Number of agent restarts while the `crowd` tasks are running.
     pub recoveries: usize,

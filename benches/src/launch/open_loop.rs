@@ -94,9 +94,9 @@ pub(super) async fn syncs(
 }
 
 impl Driver {
-    /// Starts `count` tasks at a fixed rate, `together` per ACCEPT, and waits for them to end.
-    /// Returns the times from the generator's tick to TASK_RUNNING. They include waiting for an
-    /// offer, but not the lateness of the generator's timer.
+    /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates `together` tasks at each tick.
+    /// Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait for an offer,
+    /// but not the delay of a late tick.
     pub async fn open_loop(
         &mut self,
         per_second: u32,

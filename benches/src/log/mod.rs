@@ -34,7 +34,8 @@ const BYTES: usize = 256;
 const WINDOW: usize = 1024;
 const GATHERED: usize = WINDOW / 2;
 
-/// Number of placement entries in flight, equal to a master's limit.
+/// Maximum number of uncommitted log entries when measuring entries that hold task placements (the records of launched
+/// tasks). A real master has the same limit.
 const PLACEMENT_WINDOW: usize = 64;
 
 /// Pause between the rounds of the throughput measurement.

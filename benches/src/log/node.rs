@@ -115,7 +115,7 @@ fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
         }
         _ => bail!("unknown command; expected `one`, `many` or `place` with its numbers"),
     };
-    // Hold the lock, so that commits are handled only after the whole window is proposed.
+    // Hold the lock while proposing, so that no commit is handled until all `window` entries have been proposed.
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     let begun = Instant::now();
     for _ in 0..window {
@@ -127,7 +127,7 @@ fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
 }
 
 fn propose(log: &Log, payload: Vec<u8>) {
-    // A failed log reports the error in its last event.
+    // Ignore the error: if the replicated log has failed, its event stream ends with an event that reports the failure.
     let _ = log.propose(1, payload);
 }
 

@@ -14,7 +14,8 @@ use crate::result::Times;
 /// Pause before memory is read, in which the helper processes of finished tasks exit.
 const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Pause between single tasks, in which the system handles the previous task's status update.
+/// Pause between tasks that are launched one at a time. It lets the measured system handle the previous task's status
+/// update.
 const TASK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Names of the processes whose memory does not count.
@@ -26,7 +27,8 @@ const UNCOUNTED: [&str; 5] = [
     "sh",
     // The substitute for Mesos' executor is this benchmark program, so its size says nothing about Mesos.
     mesos::executor::NAME,
-    // This helper shares the address space of Mezzo's master, which would count twice.
+    // This child of Mezzo's master shares the master's address space. Including it would count the master's memory
+    // twice.
     "mezzo-memory",
 ];
 

@@ -107,7 +107,7 @@ pub(crate) struct RunArguments {
     #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 
-    // Keep these last: clap applies their help headings to all later fields.
+    // Keep the two flattened groups last: clap applies a group's help heading to all fields that follow the group.
     #[command(flatten)]
     pub(crate) container: ContainerArguments,
 
@@ -116,8 +116,8 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
-    /// Returns the user for the `FrameworkInfo`. With `--image` this is root, and tasks run as root only if neither
-    /// `--user` nor the image names a user.
+    /// Returns the framework's user, which is the default user of its tasks. With `--image`, returns root. That default
+    /// applies only if neither `--user` nor the image names a user.
     pub(crate) fn user(&self) -> Result<String, Failure> {
         if self.container.image.is_some() {
             return Ok("root".to_owned());

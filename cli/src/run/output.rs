@@ -51,8 +51,8 @@ impl Output {
                 let is_complete = copied.is_ok();
                 match copied {
                     Ok(()) => {}
-                    // Sending fails if the other file's copy has already reported a closed pipe; one notification is
-                    // enough.
+                    // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
+                    // reported a closed pipe, and one notification is enough.
                     Err(Interrupted::ReaderGone) => drop(gone.try_send(())),
                     Err(Interrupted::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))

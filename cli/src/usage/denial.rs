@@ -64,7 +64,7 @@ impl Refusal {
                 Way::Listen => "listen",
             },
             protocol: Some(protocol),
-            // The address family of an unbound listener is not recorded.
+            // The agent does not record the address family when a task calls `listen` on an unbound socket.
             family: (denial.way() != Way::Listen).then_some(if denial.ipv6 {
                 "ipv6"
             } else {

@@ -58,7 +58,8 @@ impl Figures {
         place: &AgentRef,
     ) -> Self {
         let statistics = now.statistics.clone().unwrap_or_default();
-        // Counters restart when the same task id runs in a new container.
+        // Ignore the earlier measurement if it is from another container with the same task id, because each
+        // container's counters start at zero.
         let earlier = before.filter(|before| before.container_id == now.container_id);
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);
@@ -183,8 +184,8 @@ impl Figures {
 }
 
 impl Row for Figures {
-    /// All columns except the last fit into 100 characters. The least important column comes last, because a narrow
-    /// terminal cuts it off.
+    /// Column headings of `mezzo top`. All columns except the last fit into 100 characters. The least important column
+    /// comes last, because a narrow terminal cuts it off.
     const HEADINGS: &'static [&'static str] = &[
         "TASK", "CPUS", "OF", "THROT", "RUNQ99", "MEMORY", "THR", "RX/s", "TX/s", "RD/s", "WR/s",
         "DENIED", "AGENT",

@@ -164,7 +164,7 @@ impl Kernel {
             ),
         );
         for (name, packets) in &self.flows {
-            // Skip flows without traffic.
+            // Skip each combination of address family, protocol and direction that has had no packets.
             let Some(flow) = name.strip_suffix("_packets").filter(|_| *packets > Some(0)) else {
                 continue;
             };

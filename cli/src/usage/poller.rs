@@ -87,8 +87,8 @@ impl Poller {
             return Err(Failure::new(format!("no agent {only:?} is connected to the master"))
                 .hint("`mezzo agents` lists them"));
         }
-        // Fail only on the first poll. Later errors are temporary: a restarted agent rejects all callers until it has
-        // registered.
+        // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent
+        // rejects all callers until it has registered.
         if let (false, Some(refusal)) = (self.asked, &seen.refusal)
             && seen.silent.len() == seen.agents
         {
@@ -126,7 +126,8 @@ impl Poller {
     }
 }
 
-/// Queries an agent over the `known` connection, or else over a new connection with a new token.
+/// Fetches an agent's task statistics over the existing connection `known`. If there is no such connection or the call
+/// fails, gets a new access token from the master and reconnects.
 async fn ask(known: Option<Agent>, master: &Master, agent: &get_agents::Agent) -> Answer {
     if let Some(agent) = known
         && let Ok(told) = agent.statistics(None).await

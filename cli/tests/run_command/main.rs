@@ -176,7 +176,8 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
     let mut said = String::new();
-    // Offers may arrive after the first warning, so check only its beginning.
+    // Check only the start of the warning. The rest lists the offers received so far, and offers may arrive after the
+    // first warning.
     while let Some(line) = lines.next_line().await.expect("readable") {
         said.push_str(&line);
         said.push('\n');

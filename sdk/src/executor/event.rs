@@ -48,7 +48,7 @@ pub enum ExecutorEvent {
     },
 }
 
-/// An event from the agent, classified for the connection task.
+/// A decoded event from the agent. Only `Event` is passed on as it is; the SDK handles the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
 pub(crate) enum Received {
     Event(ExecutorEvent),

@@ -28,7 +28,7 @@ struct Entries {
 #[derive(Debug)]
 struct Entry {
     status: v1::TaskStatus,
-    /// True if the update was resent with or right after the latest SUBSCRIBE.
+    /// True if the latest SUBSCRIBE call included this update, or if the update was resent right after that call.
     sent: bool,
 }
 

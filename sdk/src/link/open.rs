@@ -22,7 +22,8 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// less.
 const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 
-/// Timeout for probing a leader that ZooKeeper announces, and the delay between probes.
+/// Time limit for checking that a newly announced leader in ZooKeeper answers calls. Also the delay before the next
+/// check.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Disables the pauses between attempts to find the leading master, because the scheduler and executor connections have
@@ -55,7 +56,8 @@ pub(crate) struct Finder {
     likeliest: Option<Address>,
     /// The server that accepted the subscription.
     subscribed: Option<Address>,
-    /// The last server that responded with a redirect.
+    /// The last master that answered with a redirect, and so is not the leader. It is ignored if ZooKeeper names it as
+    /// the new leader.
     doubted: Option<Address>,
 }
 
@@ -191,8 +193,8 @@ async fn leads(master: &Target) -> bool {
     answer.is_ok_and(|_| true)
 }
 
-/// Ranks errors to choose which to report when all servers fail. Temporary errors rank higher, and
-/// "not ready" ranks highest.
+/// Returns the priority of an error. When all servers fail, the error with the highest priority is reported. "Not
+/// ready" has the highest priority, followed by failures to connect.
 fn rank(error: &ConnectError) -> u8 {
     match error {
         ConnectError::NotReady { .. } => 2,

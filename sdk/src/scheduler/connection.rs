@@ -1,9 +1,8 @@
-//! The Tokio task that owns a scheduler's connection: it sends calls, receives events and
-//! reconnects.
+//! The Tokio task that owns a scheduler's connection: it sends calls, receives events and reconnects.
 //!
-//! The task never blocks on the application while a call is pending. That could deadlock, because
-//! an event handler may be waiting for the call. Instead, a full event queue ends the session.
-//! Pending calls then fail as disconnected, and the queue drains.
+//! While a call is pending, this Tokio task never waits for room in the event queue. Waiting could deadlock, because
+//! the application may be waiting for that call instead of reading events. Instead, a full event queue closes the
+//! connection. Pending calls then fail as disconnected, and the application can read its events again.
 
 use std::future::Future;
 use std::pin::pin;

@@ -55,7 +55,7 @@ pub enum Event {
     },
 }
 
-/// An event from the master, classified for the connection task.
+/// A decoded event from the master. Only `Event` is passed on as it is; the SDK handles the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
 pub(crate) enum Received {
     Event(Event),

@@ -42,7 +42,8 @@ impl Subscription {
         self.framework.id = Some(id);
     }
 
-    /// Applies a call that the master accepted.
+    /// Updates the stored subscription settings after the master has accepted a call, so that the next SUBSCRIBE
+    /// includes the change.
     pub(crate) fn changed(&mut self, note: Note) {
         match note {
             Note::Teardown => {}

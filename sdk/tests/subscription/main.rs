@@ -142,7 +142,8 @@ async fn acknowledges_update_when_next_event_is_requested() {
         session.update("a", TaskState::TaskFinished, Some(2)).await;
         let first = update(events.next().await);
         assert_eq!(first.uuid.as_deref(), Some([1u8; 16].as_slice()));
-        // Nothing has been acknowledged yet: the call below arrives first.
+        // The SDK must not have acknowledged the first update yet. To prove that, send SUPPRESS and check that it is
+        // the next call that the master receives.
         let (suppressed, _) =
             tokio::join!(calls.suppress(Vec::new()), session.expect(call::Type::Suppress));
         suppressed.expect("taken");

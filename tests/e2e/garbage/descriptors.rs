@@ -112,7 +112,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     cluster
         .wait("the master to pause accepting connections", paused)
         .expect("the wait should succeed");
-    // The master serves existing connections and does not spin.
+    // Even without free descriptors, the master must serve its existing connections and must not busy-loop.
     check_service(&mut probe, "master-starved", 5).await;
     await_rest(pid);
     assert_eq!(cluster.logged(Daemon::Master, PAUSED), 1);

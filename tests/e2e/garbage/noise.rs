@@ -126,7 +126,8 @@ async fn malformed_requests_affect_only_their_sender() {
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
             for (request, expected) in wrong() {
-                // If a response is expected, the daemon must close the connection itself.
+                // If a response is expected, keep the client's side open, to check that the daemon closes the
+                // connection itself.
                 let answer = exchange(&address, request.as_bytes(), expected.is_none());
                 if let Some(expected) = expected {
                     let shown = &request[..request.len().min(200)];

@@ -9,7 +9,8 @@ use mezzo_tests::Options;
 
 use super::{Fixture, assert_failed};
 
-/// Prints the attempts that succeed. `$WORK` is the agent's work directory.
+/// Shell script that tries to reach the host from inside a container, and prints each attempt that succeeds. `$WORK` is
+/// the agent's work directory.
 const ATTEMPTS: &str = r#"
 try() { if (eval "$1") >/dev/null 2>&1; then echo "$1"; fi; }
 try 'ls $WORK'

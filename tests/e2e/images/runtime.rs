@@ -160,7 +160,8 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     fixture.cluster.kill_agent().expect("the agent should be killed");
     assert!(fixture.cluster.kill_launcher().expect("the launcher should be killed"));
     fixture.cluster.start_agent().expect("the agent should start");
-    // The new launcher does not know the working directory of the task, so the check runs in the sandbox.
+    // The restarted `mezzo-launcher` does not know the task's working directory, so it runs the check in the sandbox
+    // instead.
     let expected = read("stdout").replace("/not/yet", "/mnt/mesos/sandbox");
     probe.until_seen("a check through the new launcher", || read("check") == expected).await;
     assert!(!probe.has("app", TaskState::TaskFailed));

@@ -220,9 +220,10 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         }
     }
 
-    // Regression test: on Linux 6.1, two tasks could obtain a descriptor of the agent's work directory, without the
-    // mounts that hide its content. All tasks with an image run under the same host user ids, so file ownership did not
-    // protect the volume. Check that the owner of the volume's files cannot reach them from the work directory.
+    // Regression test for an escape on Linux 6.1. Two tasks could together obtain a descriptor of the agent's work
+    // directory that bypassed the mounts that hide its content. File ownership did not protect the volume, because all
+    // tasks with an image use the same host user ids. So check that even the owner of the volume's files cannot reach
+    // them from the work directory.
     let work_dir = fixture.cluster.agent_work_dir();
     let table = "volumes/roles/db/data-1/table";
     let owner = fs::metadata(work_dir.join(table)).expect("the task should have written").uid();

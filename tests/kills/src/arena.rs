@@ -136,7 +136,7 @@ impl Arena {
         Ok(())
     }
 
-    /// Restarts a daemon with an armed fault point and waits for the point to fire.
+    /// Restarts a daemon with a fault point enabled, and waits until the process reaches that point and kills itself.
     fn trigger(&mut self, trap: Trap) -> Result<()> {
         let target = trap.target;
         let daemon = match target {

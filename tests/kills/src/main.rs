@@ -44,7 +44,8 @@ fn main() -> ExitCode {
 fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()> {
     let begin = Instant::now();
     let mut shown = 0;
-    // Ignore this fault point: it is only reached when a cluster is bootstrapped.
+    // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
+    // does.
     let again = |name: &&str| *name != "master.start.founded";
     let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(again).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {

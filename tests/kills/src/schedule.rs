@@ -2,7 +2,7 @@
 
 use mezzo_tests_load::Random;
 
-/// A kind of process.
+/// A kind of process that the test kills.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     Master,
@@ -38,12 +38,13 @@ pub struct Trap {
 pub enum Strike {
     /// Kills all `targets` at once, `after_ms` after the previous step.
     Moment { targets: Vec<Target>, after_ms: u64 },
-    /// Restarts a daemon with an armed fault point.
+    /// Restarts a daemon with a fault point enabled. A fault point is a named place in the code at which the process
+    /// kills itself.
     Point { trap: Trap },
 }
 
-/// One step of the kill schedule. If `recovers` is set, the test waits for another task to end before the next step,
-/// which shows that the cluster works again.
+/// One step of the kill schedule. If `recovers` is set, the test waits for a task to end before it takes the next step.
+/// That task shows that the cluster works again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub strike: Strike,

@@ -178,7 +178,8 @@ mod tests {
 
     /// Checks linearizability by trying all orders.
     fn has_an_order(value: u8, left: &[(Call<u8>, u64, Option<u64>)]) -> bool {
-        // Writes with an unknown outcome need never take effect.
+        // The remaining operations are all writes with an unknown outcome. Such writes may never take effect, so the
+        // order is complete.
         if left.iter().all(|(_, _, returned)| returned.is_none()) {
             return true;
         }

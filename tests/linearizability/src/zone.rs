@@ -51,7 +51,9 @@ pub(crate) fn conflict<V>(zones: Vec<Zone<'_, V>>) -> Option<[&Operation<V>; 3]>
     if let Some(pair) = held.windows(2).find(|pair| pair[1].end < pair[0].begin) {
         return Some(pair[0].against(&pair[1]));
     }
-    // Forward zones are sorted and disjoint, so only the last that starts before a backward zone can contain it.
+    // Now look for a backward zone (`moments`) that lies inside a forward zone (`held`); see the module docs. The
+    // forward zones are sorted and disjoint. So the only candidate is the last forward zone that starts before the
+    // backward zone.
     moments.iter().find_map(|moment| {
         let before = held.partition_point(|zone| zone.end < moment.begin);
         let zone = &held[before.checked_sub(1)?];

@@ -112,8 +112,9 @@ fn recall(entries: &[Entry]) -> (BTreeMap<String, Open>, u64) {
     (open, next)
 }
 
-/// Returns true if no further update is expected: the task's end was reported, or the master does not know the task. A
-/// terminal state learned only by reconciliation is still followed by the real update.
+/// Returns true if no further status update is expected for the task after `update`. That is the case if `update` is
+/// terminal or TASK_UNKNOWN. The exception is a reconciliation answer with the task's latest state: the agent's own
+/// terminal update still follows that answer.
 pub fn settles(update: &Update) -> bool {
     let state = v1::TaskState::from_str_name(&update.state);
     let terminal = state.is_some_and(is_terminal) || update.state == "TASK_UNKNOWN";
@@ -217,7 +218,8 @@ impl LoadScheduler {
                         self.journal.write(&Entry::Refused { task, message })?;
                     }
                 }
-                // Reconciliation will show whether the tasks were launched.
+                // The outcome of the launch is unknown. A later reconciliation will show whether the tasks were
+                // launched.
                 Err(error) => tolerate(Err(error))?,
             }
         }

@@ -156,7 +156,8 @@ impl History {
         let mut told: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
-            // Skip a late reconciliation answer about a task that has ended and been forgotten.
+            // Skip a late TASK_GONE or TASK_UNKNOWN from reconciliation. The master gives that answer once it has
+            // forgotten a task that has ended.
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
@@ -164,9 +165,9 @@ impl History {
             {
                 continue;
             }
-            // `told` is a terminal state that the framework learned by reconciliation. That answer may overtake older
-            // updates, so a non-terminal update from the agent may still follow, unless the answer ruled out further
-            // updates. Any other change of state is a contradiction.
+            // `told` is a terminal state that the framework learned by reconciliation. That answer may overtake the
+            // agent's older updates. A non-terminal update from the agent may therefore still follow, unless
+            // `settles(told)` says that no more updates are expected. Any other change of state is a contradiction.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
@@ -214,8 +215,9 @@ impl History {
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
-            // No update came from an agent, so the agent never received the task. The state is TASK_GONE if a new
-            // leader reports the loss, or if the framework was disconnected when the loss was first reported.
+            // TASK_GONE without any update from an agent means that the agent never received the task. The master
+            // reports a lost launch as TASK_GONE in two cases: after a failover, or if the framework was disconnected
+            // when the loss was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {

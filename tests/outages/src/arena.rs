@@ -107,7 +107,8 @@ impl Arena {
     /// Starts and ends one outage. Checks that the cluster serves afterwards, and during the outage if it should.
     pub fn take(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, lasts_ms, follower } = *step;
-        // The schedule varies the start and length of an outage; these sleeps do not wait for a condition.
+        // The two sleeps in this function give the outage its random start time and length. They do not wait for
+        // a condition.
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.until_led()?;
         let follower = (leader + follower) % MASTERS;

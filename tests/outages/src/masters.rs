@@ -32,7 +32,8 @@ pub struct Masters {
 
 struct Member {
     process: Option<Child>,
-    /// Throttles the disk. Must be dropped before waiting for the process.
+    /// Limits the speed of the master's disk. Drop it before waiting for the process to exit, because a throttled write
+    /// can delay the exit.
     throttle: Option<Throttle>,
     disk: Disk,
 }

@@ -21,7 +21,7 @@ const CLIENTS: u64 = 4;
 /// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// Request timeout. A master without a leader waits one second before it returns an error.
+/// Request timeout. It is just above the one second that a master waits for a leader before it returns an error.
 const LIMIT: Duration = Duration::from_millis(1200);
 /// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.
 const PAUSE: Duration = Duration::from_millis(15);
@@ -46,7 +46,7 @@ pub struct Registers {
     clients: Vec<JoinHandle<Result<Vec<Seen>>>>,
 }
 
-/// An operation on a register.
+/// A register's number, and a read or write that a client made on that register.
 type Seen = (u64, Operation<u64>);
 
 /// Operation counts of all clients.

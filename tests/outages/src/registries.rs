@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use mezzo_store::{Layout, Store};
 
-/// The registry's column families, without those of the log. See `registry_store` in the master.
+/// The RocksDB column families that hold the registry. Those of the raft log are left out. See
+/// `master/src/registry/store.rs`.
 const FAMILIES: [&str; 8] = [
     "agents",
     "frameworks",

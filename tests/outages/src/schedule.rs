@@ -96,7 +96,8 @@ impl Iterator for Schedule {
             self.random.shuffle(&mut self.left);
         }
         let outage = self.left.pop()?;
-        // Cover durations both shorter and longer than failure detection takes.
+        // Choose the length at random, so that some outages end before the masters detect the failure and some end
+        // later.
         let lasts_ms = match outage {
             Outage::LeaderKilled => self.random.between(0, 200),
             _ => self.random.between(200, 2500),

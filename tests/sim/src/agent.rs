@@ -591,8 +591,8 @@ fn short(id: &ContainerId) -> &str {
     id.as_str().get(..6).unwrap_or_default()
 }
 
-/// Returns the position in the agent's sequence of store writes that must be durable before the effect may run. The
-/// real agent's event loop applies the same rule.
+/// Returns the sequence number of the last store write that `effect` depends on. The effect may run only once that
+/// write is durable. The real agent's event loop applies the same rule.
 fn wanted(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }

@@ -42,7 +42,7 @@ enum Kind {
     OperatorGivesUp,
 }
 
-/// Relative frequency of each kind, if the seed enables it.
+/// Relative frequency of each kind of fault. Each run enables only a subset of the kinds, chosen from its seed.
 const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::MasterDies, 6),
     (Kind::MasterDeposed, 4),

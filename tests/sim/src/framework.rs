@@ -320,7 +320,8 @@ impl World {
             if let Some(agent) = &status.agent_id {
                 task.agent.clone_from(&agent.value);
             }
-            // A framework that is not partition-aware may get further updates for a lost task.
+            // Recompute `over` for every update: a framework that is not partition-aware may get a non-terminal update
+            // after TASK_LOST.
             task.over = is_terminal(state) || state == TaskState::TaskUnknown;
         }
         let Some(uuid) = status.uuid else { return };
@@ -376,7 +377,8 @@ impl World {
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();
         framework.start_over();
-        // After the faults have ended, a removed framework does not return.
+        // While faults are being injected, a removed framework usually subscribes again as a new framework. After the
+        // faults have ended, it never does.
         framework.gone = self.settling || framework.rng.chance(30);
         self.act_later(number, 500 * MS, Act::Subscribe);
     }

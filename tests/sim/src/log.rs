@@ -44,7 +44,8 @@ impl Log {
         }
     }
 
-    /// Makes `master` the leader. Returns the previous leader's pending commands that survive.
+    /// Makes `master` the leader. A random prefix of the previous leader's pending entries survives the change. Returns
+    /// the commands of those entries.
     pub(crate) fn lead(&mut self, master: usize) -> Vec<Command> {
         let kept = self.rng.below(self.tail.len() as u64 + 1);
         let committed = (0..kept).flat_map(|_| self.tail.pop_front().unwrap_or_default()).collect();

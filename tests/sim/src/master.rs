@@ -150,7 +150,8 @@ impl World {
         self.settle_master(process);
     }
 
-    /// Commits the oldest pending entry of this master.
+    /// Commits the oldest pending log entry of master `number`, and sends the messages that were waiting for that
+    /// entry.
     pub(crate) fn entry_durable(&mut self, number: usize) {
         let Some(entry) = self.log.durable(number) else { return };
         for command in &entry {

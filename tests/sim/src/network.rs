@@ -36,9 +36,10 @@ pub(crate) struct Conn {
     pub(crate) near: Near,
     /// The index of the master process at the other end. Each start of a master gets a new index.
     pub(crate) master: usize,
-    /// True for each end that is still open: near end, then master.
+    /// True for each end that is still open. Index 0 is the client (agent or framework), and index 1 is the master.
     open: [bool; 2],
-    /// True for each direction that drops messages: to the near end, then to the master.
+    /// True for each direction that drops messages. Index 0 is towards the client (agent or framework), and index 1 is
+    /// towards the master.
     cut: [bool; 2],
     /// Arrival time of the last message in each direction.
     last: [u64; 2],

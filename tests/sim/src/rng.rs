@@ -1,8 +1,9 @@
-//! The only source of randomness in a run: a tree of generators derived from one seed.
+//! The only source of randomness in a simulation run: independent random number generators, all derived from one seed.
 
 use mezzo_types::IdSource;
 
-/// One generator of the tree. Generators are independent: drawing from one does not change the sequence of another.
+/// A seeded random number generator. Generators are independent: drawing from one generator does not change the
+/// sequence of another.
 #[derive(Clone, Debug)]
 pub struct Rng(IdSource);
 

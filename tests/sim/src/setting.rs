@@ -30,7 +30,7 @@ fn agent(rng: &mut Rng, number: u64) -> Agent {
     let resources = Resources::parse(machine, "*").unwrap_or_default();
     let mut resources = resources.to_proto();
     for resource in &mut resources {
-        // The reserved disk holds a volume.
+        // Turn the statically reserved disk into a preconfigured persistent volume.
         if resource.name == "disk" && !resource.reservations.is_empty() {
             let persistence = v1::resource::disk_info::Persistence {
                 id: format!("volume-{number}"),

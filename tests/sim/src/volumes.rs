@@ -71,7 +71,8 @@ impl World {
     }
 }
 
-/// Returns false for a statically configured volume, which has no simulated directory.
+/// Returns true if the volume was created by an offer operation. Returns false for a statically configured volume,
+/// which has no simulated directory.
 fn is_made_by_operation(volume: &Resource) -> bool {
     volume.reservations.iter().any(|level| level.kind == ReservationKind::Dynamic)
 }

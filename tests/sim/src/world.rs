@@ -159,7 +159,7 @@ pub struct World {
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
     pub(crate) watch: Watch,
-    /// The faults have ended, and the cluster must converge.
+    /// True once fault injection has ended. The cluster must then converge to a consistent state.
     pub(crate) settling: bool,
     /// After the faults have ended, frameworks decline all offers until this time. Afterwards they hold their offers,
     /// so that the invariants can check that all resources are offered.

@@ -30,7 +30,8 @@ fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Decoded {
                     records.push(record);
                 }
                 Ok(None) => break,
-                // The bytes quoted in the error depend on how much input has arrived.
+                // Clear the bytes that the error quotes. They depend on how the input was split into chunks, and
+                // results for different splits must be equal.
                 Err(RecordError::BadLength { .. }) => {
                     return (records, Err(RecordError::BadLength { got: String::new() }));
                 }

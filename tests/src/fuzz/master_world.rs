@@ -99,7 +99,7 @@ struct World {
     agents: Vec<Agent>,
     /// Requests without an answer yet.
     waiting: BTreeSet<RequestId>,
-    /// Streams that have not received an event yet.
+    /// Framework subscriptions on which the master has not sent an event yet.
     silent: BTreeSet<StreamId>,
     known: Known,
     /// Statistics of previous leaders.
@@ -509,7 +509,8 @@ impl World {
         self.know_offers_of(at);
         let Some(framework) = self.frameworks.get_mut(at) else { return };
         let Some(offer) = framework.offers.pop() else { return };
-        // Make half of the calls valid, so that there are enough tasks to exercise.
+        // Make half of the ACCEPT calls valid launches. Random calls are rarely valid, and the later steps need running
+        // tasks.
         let sane = tape.byte() < 128;
         let mut accept = if sane {
             call::Accept {
@@ -792,8 +793,8 @@ mod tests {
                 kinds.insert(call.r#type().as_str_name());
             }
         }
-        // Exempt the calls that are rarely valid without known values to draw from. SUBSCRIBE and UPDATE_FRAMEWORK need
-        // two equal ids, and the acknowledgements need a UUID of the right length.
+        // Do not expect these calls, because purely random fields rarely make them valid. SUBSCRIBE and
+        // UPDATE_FRAMEWORK need two equal ids, and the acknowledgements need a UUID of the right length.
         let rare = ["SUBSCRIBE", "UPDATE_FRAMEWORK", "ACKNOWLEDGE", "ACKNOWLEDGE_OPERATION_STATUS"];
         let all = (1..=17).filter_map(|number| call::Type::try_from(number).ok());
         for kind in all.map(|kind| kind.as_str_name()).filter(|kind| !rare.contains(kind)) {

@@ -55,7 +55,8 @@ pub(super) struct Known {
     pub(super) texts: BTreeMap<&'static str, Vec<Vec<u8>>>,
 }
 
-/// Nesting depth from which optional messages are omitted.
+/// Limit on the nesting of generated messages. From this depth on, optional fields of a message type are left
+/// unset.
 const DEPTH: usize = 7;
 /// Probability, out of 256, of using a known value if the dictionary has any.
 const MOSTLY: u16 = 224;

@@ -37,7 +37,8 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     cluster.wait("the burner to be gone", |_| {
         Ok(Process::of(before.pid).is_none_or(|now| !now.is_same(&before)).then_some(()))
     })?;
-    // A busy machine may give the task less than its share, but never more.
+    // Allow a wide margin below the requested CPUs, because a busy machine may give the task less. Allow only a small
+    // margin above.
     ensure!(
         (SHARE * 0.25..=SHARE * 1.15).contains(&seen),
         "the task requested {SHARE} CPUs, but used {seen:.3} over {:.1} s",

@@ -29,7 +29,7 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         let content = std::fs::read(library).with_context(|| format!("cannot read {library:?}"))?;
         tree.place(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
     }
-    // Only the path of RocksDB needs patching: RocksDB finds the other libraries in its own directory.
+    // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in its own directory.
     let installed = rocksdb
         .parent()
         .and_then(Path::parent)

@@ -37,7 +37,8 @@ pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
 fn subcommands(help: &str) -> Vec<&str> {
     let lines = help.lines().skip_while(|line| *line != "Commands:");
     let lines = lines.take_while(|line| !line.is_empty());
-    // The continuation of a description is indented further, and yields an empty name.
+    // Take the first word of each line as a subcommand name. A wrapped description line is indented further, so it
+    // yields an empty name, which is filtered out below.
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !matches!(*name, "" | "help")).collect()
 }

@@ -20,7 +20,8 @@ const THREE_MASTERS: (&str, &str) = ("docs/high-availability.md", "### Try it on
 /// Page and heading of the section whose commands pull `busybox` from Docker Hub.
 const IMAGES: (&str, &str) = ("docs/images.md", "# Container images");
 
-/// Commands that select or start a cluster. The runner provides the cluster instead.
+/// Prefixes of sample commands that are not run. They select or start a cluster, and this module provides its own
+/// cluster.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
 /// The last lines of the script that starts three masters. On SIGTERM, they stop the daemons as the page describes.
@@ -41,7 +42,7 @@ pub fn run(binaries: &Path) -> Result<()> {
     }
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
-    // Get the registry program first, because downloading it needs the network.
+    // Download the image registry's program before entering the network namespace, which has no access to the network.
     registry::program()?;
     in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
         .with_context(|| format!("the commands in {page} failed"))?;

@@ -117,7 +117,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
 
 /// Returns whether `line` matches `pattern`. Runs of spaces count as one space, and `…` matches any text.
 fn matches(pattern: &str, line: &str) -> bool {
-    // The line breaks anchor the pattern at both ends.
+    // Surround the pattern and the line with line breaks, so that the pattern must match the whole line.
     let normalize =
         |text: &str| format!("\n{}\n", Vec::from_iter(text.split_whitespace()).join(" "));
     let (pattern, line) = (normalize(pattern), normalize(line));

@@ -34,7 +34,8 @@ impl Nomad {
         command.args(["agent", "-dev", "-config"]).arg(config);
         let daemon = Daemon::start(&command, directory)?;
         daemon.until_ready(|| {
-            // Without `stale`, the server would delay its response while there is no leader.
+            // Pass `stale`, which lets Nomad answer without a leader. Otherwise Nomad would delay the response until it
+            // has elected a leader.
             let nodes = http_get(ADDRESS, "/v1/nodes?stale")?;
             ensure!(nodes.contains(r#""Status":"ready""#), "no node is ready: {nodes}");
             Ok(())

@@ -11,8 +11,8 @@ use super::Framework;
 const OPERATIONS_MAX: u64 = 60;
 
 impl Framework {
-    /// Generates operations on the remaining resources of an offer. Each applies to the result of the previous
-    /// operation.
+    /// Generates random offer operations, such as RESERVE and CREATE, on `left`, the unused resources of an offer. Each
+    /// operation applies to the result of the previous operation.
     pub(super) fn operations(&mut self, left: &mut Vec<v1::Resource>) -> Vec<Operation> {
         let mut operations = Vec::new();
         if self.role == "*" || !self.rng.chance(60) {

@@ -30,7 +30,7 @@ impl LimitsHold {
             }
         }
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
-        // Compare quantities only, because operations may change the reservations.
+        // Compare only the amounts and ignore reservations, because RESERVE and UNRESERVE may have changed those.
         let amounts = total.quantities().contains(&used.quantities());
         match amounts && total.ports().contains(&used.ports()) {
             true => Ok(()),

@@ -54,9 +54,9 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // A task may be launched with resources from an operation, such as RESERVE, that then failed. Until the agent
-        // rejects that task, its resources are not part of the agent's total. So it is enough that the quantities fit
-        // and that the offered resources exist.
+        // An exact match is not required. A task may use resources from an operation, such as RESERVE, that then
+        // failed. Those resources count as allocated until the agent rejects the task, but are not in the agent's
+        // total. So also accept the case that the amounts fit and the total contains the offered resources.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());

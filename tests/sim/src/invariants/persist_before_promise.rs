@@ -19,11 +19,12 @@ use crate::store::Records;
 pub(super) struct PersistBeforePromise {
     /// Terminal updates that a framework received, by UUID.
     terminal: BTreeMap<Vec<u8>, TaskKey>,
-    /// The id of each agent's latest registration.
+    /// The agent id that each simulated agent received at its latest registration.
     ids: BTreeMap<usize, String>,
-    /// Updates that were ever persisted. An update may be acknowledged or discarded before it is sent.
+    /// UUIDs of all status updates that an agent has ever persisted. Checking the agent's current records would not do,
+    /// because an update may be deleted from them before it is sent.
     recorded: BTreeSet<Vec<u8>>,
-    /// Agents that left and have not launched a task under a new identity since.
+    /// Agents that have left the cluster, and have not yet launched a task under a new agent id.
     leaving: BTreeSet<usize>,
 }
 
@@ -50,7 +51,8 @@ impl PersistBeforePromise {
                 let framework = FrameworkId::from(owner.map_or("", |id| id.value.as_str()));
                 let info = v1::TaskInfo::decode(run.task_info.as_ref()).unwrap_or_default();
                 let key = (framework, TaskId::from(&info.task_id));
-                // Removing a framework also removes its placements.
+                // Accept a missing placement (the registry's record of the launch) if the framework was removed,
+                // because the removal deletes its placements.
                 let removed = registry.frameworks.get(&key.0).is_none_or(|framework| {
                     framework.state() == framework_record::State::Completed
                 });
@@ -110,9 +112,9 @@ fn reports(
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
-                // The agent may have held back the registration until its new agent info was synced, so a task's status
-                // in it may be outdated. Accept any status that was once persisted; a status update reports the newer
-                // state.
+                // The registration may contain an outdated task status, because the agent may have delayed the message
+                // until its new agent info was synced. So accept any status that was ever persisted. The agent reports
+                // the newer state in a separate status update.
                 let told = task.latest.as_ref();
                 let was = told.is_some_and(|status| recorded.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was) {
@@ -213,8 +215,9 @@ impl Invariant for PersistBeforePromise {
                         self.leaving.remove(agent);
                         Ok(())
                     }
-                    // The agent queued this launch before it left the cluster and deleted its id. It destroys the
-                    // container next. If it crashes first, the container becomes an orphan.
+                    // A launch without an agent id on disk is allowed if the agent is leaving the cluster. The agent
+                    // queued the launch before it deleted its id. It destroys the container next; if it crashes first,
+                    // the container becomes an orphan.
                     None if self.leaving.contains(agent) => Ok(()),
                     None => {
                         Err(format!("task {key:?} is launched by an agent whose id is not on disk"))

@@ -50,7 +50,8 @@ impl UpdatesInOrder {
             if self.made.contains_key(&id) {
                 continue;
             }
-            // A rejected launch has a single update and no container id.
+            // Find the previous update of the same launch. A record without a container id is a rejected launch, which
+            // has only one update.
             let before = match record.container_id.is_empty() {
                 true => None,
                 false => self.newest.insert(launch.clone(), id),

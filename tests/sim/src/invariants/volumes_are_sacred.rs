@@ -128,8 +128,8 @@ impl Invariant for VolumesAreSacred {
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let now = volumes(&info.resources);
-                    // Count the volumes that the agent already has as created, because a host keeps its volumes when it
-                    // joins under a new agent id.
+                    // Record the agent's existing volumes as legitimately created. A host keeps its volumes when it
+                    // rejoins under a new agent id, and the log has no CREATE for that id.
                     let total = volumes(&agent.total_resources);
                     self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
@@ -148,9 +148,9 @@ impl Invariant for VolumesAreSacred {
                 return self.removes(*agent, volume, flushed);
             }
             Fact::Writes { agent, volume, found } => return self.writes(*agent, volume, *found),
-            // Check the offers that frameworks receive, not the offers in the master's state. A deposed leader may
-            // assign an agent id that the new leader has given to another agent. It never sends offers with that id,
-            // because it cannot commit the assignment.
+            // Check the offers that frameworks receive, not the offers in the master's state, which may be wrong in a
+            // deposed leader. Such a leader may assign an agent id that the new leader has given to another agent. It
+            // cannot commit that assignment, so it never sends an offer with that id.
             Fact::Told { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
                     self.offered(offer)?;

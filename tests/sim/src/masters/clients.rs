@@ -25,7 +25,7 @@ const ROLES: [&str; 3] = ["dev", "ops", "prod"];
 /// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// A master's answer to the request with this token.
+/// A master's answer to a client request. Each variant starts with the request id (token).
 #[derive(Debug)]
 pub(crate) enum Answer {
     Done(u64),
@@ -67,7 +67,7 @@ pub(crate) enum Request {
 pub(crate) struct Clients {
     rng: Rng,
     history: History<&'static str, u64>,
-    /// Unanswered requests, by token.
+    /// Unanswered requests, by request id (token).
     open: BTreeMap<u64, Open>,
     next_token: u64,
     /// A logical clock that gives each client event a unique time.
@@ -101,7 +101,8 @@ impl Clients {
     }
 
     pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
-        // Every value is written once.
+        // Use the unique request number as the value, because the linearizability check requires that no value is
+        // written twice.
         let value = self.next_token;
         let token = self.ask(member, Asked::Write { role, value });
         (token, Request::Propose(self.entry(role, value)))
@@ -200,7 +201,7 @@ impl Clients {
         Some(format!("member {} has not answered {:?} (token {token})", open.member, open.asked))
     }
 
-    /// Returns true if the request with this token is unanswered.
+    /// Returns true if the request with the id `token` is unanswered.
     #[cfg(test)]
     pub(crate) fn is_waiting(&self, token: u64) -> bool {
         self.open.contains_key(&token)

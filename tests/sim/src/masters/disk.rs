@@ -13,7 +13,8 @@ use crate::registry::store::layout;
 pub enum Disks {
     /// Simulated disks that can lose power, fill up, fail, and kill the process during a write.
     Faulty,
-    /// Simulated disks, with only the faults that can also be injected on real disks.
+    /// Simulated disks without disk faults. The run injects only those faults that also work with real disks, such as
+    /// crashes and partitions.
     Sound,
     /// RocksDB on real files. Gives the same trace as [`Disks::Sound`], but takes ten times as long.
     Real,

@@ -26,7 +26,7 @@ enum Kind {
     /// Cuts links in one direction only.
     HalfCut,
     Partition,
-    /// The connection to a healthy leader breaks and briefly cannot be reopened.
+    /// A member loses its connection to the leader, although the leader is healthy.
     LosesTouch,
     /// Changes the network's loss rate, duplication rate and delay.
     Weather,
@@ -36,7 +36,8 @@ enum Kind {
     MasterLeaves,
 }
 
-/// Each kind, its relative frequency if the seed enables it, and whether it works with real disks.
+/// Each kind of fault, its relative frequency, and whether it can be injected on real disks. Each run enables only a
+/// subset of the kinds, chosen from its seed.
 const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::Dies, 10, true),
     (Kind::DiesSpeaking, 6, true),
@@ -171,7 +172,7 @@ impl World {
                 self.network.delay_max_ns = short;
             }
             Kind::HandsOver => self.act(leader, |node, _| {
-                // The transfer is refused if the target cannot become leader.
+                // Ignore the error: raft refuses the leadership transfer if the target cannot become leader.
                 let _ = node.transfer_leader(other);
                 Ok(())
             }),

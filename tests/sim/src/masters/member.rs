@@ -20,12 +20,13 @@ pub(crate) struct Member {
     pub(crate) life: u64,
     /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
-    /// If true, an injected crash during a disk write or an output of the raft node is also a power loss.
+    /// If true, the member's machine also loses power when an injected crash interrupts a disk write or the raft node's
+    /// output. Unsynced writes may then be lost.
     pub(crate) dies_with_power: bool,
 }
 
 impl Member {
-    /// Length of a tick on an accurate clock. The election timeout is 10 to 20 ticks.
+    /// Interval of the raft timer (a tick) on a clock without drift. The election timeout is 10 to 20 ticks.
     pub(crate) const TICK_NS: u64 = 50 * MS;
 
     /// Creates a member. `founders` lists the initial members of the group, and is empty for a master that joins later.

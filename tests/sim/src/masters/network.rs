@@ -12,7 +12,8 @@ use crate::world::MS;
 /// A snapshot transfer in progress.
 pub(crate) struct Transfer {
     recipient: Recipient,
-    /// Incarnations of sender and receiver. The transfer fails if either process dies.
+    /// The number of process starts of the sender and of the receiver when the transfer began. The transfer fails if
+    /// either process has died or restarted since.
     lives: [u64; 2],
     frames: std::vec::IntoIter<Vec<u8>>,
     spool: Option<Spool>,
@@ -133,7 +134,7 @@ impl World {
         self.queue.push(at, SimEvent::Frame { transfer: number });
     }
 
-    /// Delivers the next frame of a snapshot.
+    /// Delivers the next chunk (frame) of the snapshot transfer `number` to its receiver.
     pub(crate) fn carry(&mut self, number: u64) {
         let Some(mut transfer) = self.network.transfers.remove(&number) else { return };
         let recipient @ Recipient { to, from, .. } = transfer.recipient;

@@ -89,8 +89,9 @@ impl Process {
         Ok(Self { node, dies_at_effect: None, consumer })
     }
 
-    /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is set, a leader may
-    /// continue without waiting for its disk sync. Outgoing effects are appended to `out`, even if the process dies.
+    /// Applies `action` to the raft node, then lets the node do its pending work. `is_busy` simulates a busy leader,
+    /// which may continue without waiting for its disk sync. The node's outputs, such as messages, are appended to
+    /// `out`, even if the process then crashes.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
@@ -176,8 +177,8 @@ impl Consumer {
             // events and released `hold`.
             LogEvent::Restoring { hold } => {
                 while let Some(event) = self.waiting.pop_front() {
-                    // If an event cannot be processed, drop `hold` without releasing it. That stops the replicated log,
-                    // as an exit of the process would.
+                    // If an event cannot be processed, return without calling `hold.release()`. The replicated log then
+                    // stops instead of installing the snapshot, as it would if the process had exited.
                     if self.take(event, watch).is_err() {
                         return;
                     }

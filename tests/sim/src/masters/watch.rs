@@ -32,7 +32,8 @@ impl Watch {
         }
     }
 
-    /// Checks a log event. `before` is the index of the previous entry that the member received.
+    /// Checks an event that the replicated log delivered to `member`. `before` is the index of the previous entry that
+    /// the member received.
     pub(crate) fn check_event(&mut self, member: u64, before: u64, event: &LogEvent) {
         let answered = match event {
             LogEvent::Committed { index, term, payload, token } => {

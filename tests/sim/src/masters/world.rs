@@ -22,7 +22,8 @@ use crate::world::MS;
 /// Number of clients.
 pub(crate) const CLIENTS: u64 = 3;
 
-/// A scheduled event. `life` is the member's start count at scheduling time, to drop events after a restart.
+/// A scheduled event. A `life` field holds the number of times that the member's process had started when the event was
+/// scheduled. The event is dropped if the process has restarted since.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Start {
@@ -49,12 +50,12 @@ pub(crate) enum SimEvent {
         recipient: Recipient,
         is_whole: bool,
     },
-    /// A message to `of` was not delivered, because that member is down.
+    /// Tells `member` that its message to the member `of` was not delivered, because `of` is down.
     Unreachable {
         member: u64,
         of: u64,
     },
-    /// The connection to `of` broke and cannot be reopened.
+    /// Tells `member` that its connection to the member `of` broke and cannot be reopened.
     Lost {
         member: u64,
         of: u64,
@@ -317,7 +318,8 @@ impl World {
         self.handle_exit(id, end);
     }
 
-    /// Cleans up and schedules a restart if the process has ended.
+    /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `end` is `Ok`, which means
+    /// that the process still runs.
     pub(crate) fn handle_exit(&mut self, id: u64, end: Result<(), End>) {
         let Err(end) = end else { return };
         let Some(member) = self.members.get(&id) else { return };

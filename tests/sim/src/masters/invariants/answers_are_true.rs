@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct AnswersAreTrue {
-    /// Payloads of unanswered proposals, by token.
+    /// Payloads of unanswered proposals, by request id (token).
     proposed: BTreeMap<u64, Vec<u8>>,
     committed: BTreeSet<Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
-    /// The last committed index at the time of each read request, by token.
+    /// For each pending read, by request id (token): the index of the last committed entry when the read was requested.
     reads: BTreeMap<u64, u64>,
 }
 

@@ -54,12 +54,12 @@ impl CommittedIsForEver {
         }
     }
 
-    /// Returns the highest index that any member has received.
+    /// Returns the highest index of a committed log entry that any master has received.
     pub(crate) fn last(&self) -> u64 {
         self.last_up_to(u64::MAX)
     }
 
-    /// Returns the highest index up to `index` that any member has received.
+    /// Returns the index of the last committed log entry at or before `index` that any master has received, or 0.
     pub(crate) fn last_up_to(&self, index: u64) -> u64 {
         self.entries.range(..=index).next_back().map_or(0, |(index, _)| *index)
     }

@@ -43,7 +43,7 @@ fn after_death(directory: &Path, lost: u64) -> Disk {
 /// Copies of all stores at the time of a crash, by member.
 type Left = Rc<RefCell<BTreeMap<u64, Disk>>>;
 
-/// Kills the process that is the `nth` to pass `step`.
+/// Arranges a crash: the `nth` time that any process reaches the fault point `step`, that process dies.
 fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
     let left = Left::default();
     let stores: Vec<(u64, PathBuf)> =
@@ -60,7 +60,8 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
     left
 }
 
-/// Waits for the crash and replaces the dead member's store with its crash copy. Returns the member.
+/// Waits until a member crashes at the fault point `step`. Then replaces that member's store with the copy that was
+/// taken at the moment of the crash. Returns the member's id.
 fn wait_for_crash(world: &mut World, left: &Left, step: &str) -> u64 {
     let expected = format!("a member crashes at {step}");
     let count = world.members.len();
@@ -81,7 +82,7 @@ fn take_over(world: &mut World) {
     world.run_until("member 3 installs the snapshot", |world| world.has_caught_up(3));
 }
 
-/// Returns the steps that a member passes while it installs a snapshot.
+/// Returns the names of the fault points that a member passes while it installs a snapshot.
 fn steps_of_a_takeover() -> BTreeSet<&'static str> {
     let steps = Rc::new(RefCell::new(BTreeSet::new()));
     let mut world = World::with_one_behind(Disks::Sound);
@@ -110,7 +111,7 @@ fn member_catches_up_after_crash_at_any_snapshot_step() {
     }
 }
 
-/// Starts a process on a copy of the third member's store that lacks the last `lost` bytes.
+/// Starts member 3 on a copy of its store in which the write-ahead log has lost its last `lost` bytes.
 fn start_after_loss(world: &mut World, lost: u64) -> Process {
     let disk = after_death(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
@@ -130,7 +131,8 @@ fn installs_term_and_vote_atomically_with_snapshot() {
         node.drive(emit)
     });
     let (mut old, mut new) = (0, 0);
-    // RocksDB recovers a log record completely or not at all, so not every byte has to be tried.
+    // Truncate the write-ahead log in steps of three bytes. That is enough, because RocksDB recovers a record
+    // completely or not at all.
     for lost in (0..250).step_by(3) {
         let process = start_after_loss(&mut world, lost);
         *(if process.node.status().term == term { &mut new } else { &mut old }) += 1;
@@ -154,7 +156,8 @@ fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
 
 #[test]
 fn member_catches_up_after_power_loss_in_any_snapshot_write() {
-    // Count the interrupted writes, and how often the old or the new state remained.
+    // Count the power losses that interrupted a write. Also count how often the member then had its old state, and how
+    // often it had the snapshot.
     let (mut interrupted, mut old, mut new) = (0, 0, 0);
     for steps in 0.. {
         let mut kept = 0;

@@ -37,8 +37,8 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     });
 }
 
-/// Sets up a leader that is about to commit its own removal from the group. Another master proposed that removal while
-/// it was briefly the leader.
+/// Returns a group whose leader is about to commit its own removal, and that leader's id. Another master proposed the
+/// removal during a short term as leader.
 fn with_a_leader_that_is_taken_out() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Sound);
     let leader = world.leader();
@@ -79,7 +79,8 @@ fn removed_member_answers_pending_proposal() {
     world.settle();
 }
 
-/// Regression test for seed 252802697.
+/// A leader is partitioned and then removed from the group without noticing. It must still answer its pending write.
+/// The simulation found this bug with seed 252802697.
 #[test]
 fn leader_removed_during_partition_answers_pending_proposal() {
     let mut world = World::scenario(3, 1000, Disks::Sound);
@@ -96,7 +97,8 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     });
     world.run_ticks(2);
     assert!(world.clients.is_waiting(token));
-    // The new leader sends nothing to a master outside its group, so the former leader never learns the outcome.
+    // The new leader sends nothing to a master outside its group, so the former leader is never told of its removal or
+    // of the outcome of its write.
     world.settle();
     assert_eq!(world.status(former).role, Role::Candidate);
 }

@@ -87,14 +87,14 @@ impl World {
         leader
     }
 
-    /// Sends a write to member `id` and returns its token.
+    /// Sends a write to member `id` and returns the request id (token).
     fn write(&mut self, id: u64) -> u64 {
         let (token, request) = self.clients.write(id, 0);
         self.ask(id, token, request);
         token
     }
 
-    /// Sends a read to member `id` and returns its token.
+    /// Sends a read to member `id` and returns the request id (token).
     fn read(&mut self, id: u64) -> u64 {
         let (token, request) = self.clients.read(id, 0);
         self.ask(id, token, request);
@@ -127,7 +127,7 @@ impl World {
         self.network.cut(&Vec::from_iter(cuts));
     }
 
-    /// Makes `id` campaign after `ticks` ticks, unless it hears from a leader.
+    /// Makes member `id` start an election after `ticks` raft ticks, unless it hears from a leader first.
     fn forget_leader(&mut self, id: u64, ticks: usize) {
         self.act(id, |node, _| {
             node.forget_leader(ticks);

@@ -59,7 +59,8 @@ fn dropping_hold_aborts_restore_and_keeps_state() {
         });
     assert!(matches!(outcome, Err(LogError::StateHeld)), "{outcome:?}");
     assert_eq!(holds, 1);
-    // The log has stopped. After a restart, the member has its old state and receives the snapshot again.
+    // The replicated log has stopped without installing the snapshot. After a restart, the member has its old state and
+    // receives the snapshot again.
     world.kill(3, false);
     world.start(3);
     assert_eq!((world.process(3).registry(), world.process(3).applied()), (&registry, applied));
@@ -77,7 +78,8 @@ fn refused_snapshot_is_retried_with_backoff() {
     let offers = story.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
     let offers = Vec::from_iter(offers.filter_map(seconds));
-    // A heartbeat is due every other tick.
+    // Expect only a few snapshot attempts. Without backoff, the leader could retry at each heartbeat, which is every
+    // second tick.
     assert!((4..10).contains(&offers.len()), "{offers:?}");
     let waits = Vec::from_iter(offers.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(waits.is_sorted() && waits.last() > waits.first(), "{waits:?}");
