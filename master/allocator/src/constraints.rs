@@ -103,10 +103,10 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.left() })
     }
 
-    /// Returns the extra work of matching the regular expressions against one agent. One unit of work is the check
-    /// whether one agent can be offered to a framework that has no regular expressions.
-    pub(crate) fn extra_work(&self) -> usize {
-        self.expression_bytes / CHECK_BYTES
+    /// Returns the extra work of matching the constraints against one agent. One unit of work is the check whether one
+    /// agent can be offered to a framework that has no constraints.
+    pub fn extra_work(&self) -> usize {
+        self.groups.iter().map(Vec::len).sum::<usize>() + self.expression_bytes / CHECK_BYTES
     }
 
     /// Returns how much memory the constraints take, in bytes.

@@ -22,8 +22,11 @@ use crate::{Allocation, Capabilities, Obstacle};
 /// entirely free. The next pass is due immediately if work remains.
 const OFFERS: usize = 1024;
 /// Maximum number of (agent, framework) pairs that one allocation pass checks, so that a pass stays short. A check
-/// counts as several checks if the framework's offer constraints have regular expressions.
+/// counts as several checks if the framework has offer constraints or its own minimum offer size, or if the agent has
+/// many reservations.
 const CHECKS: usize = 16 * 1024;
+/// Number of an agent's resources, such as reservations and volumes, that take as long to scan as one check.
+const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
 struct Pick {
@@ -64,6 +67,11 @@ impl HierarchicalAllocator {
                 if self.quotas.has_turned() {
                     self.follow_quotas();
                 }
+                // An agent with reservations can yield many offers. Leave the remaining offers to the next pass.
+                if checks >= CHECKS {
+                    self.work_queue.add(number);
+                    break;
+                }
             }
         }
         self.quotas.allow_more();
@@ -96,6 +104,8 @@ impl HierarchicalAllocator {
         // Cache which of the agent's resources the previous framework could be offered. Frameworks of one role are
         // visited one after another, and the answer is usually the same for all of them.
         let mut last: Option<Eligible> = None;
+        let left = agent.left();
+        let scan = if left.plain { 0 } else { left.resources.iter().count() / RESOURCES_PER_CHECK };
         let mut ask = |id: NodeId, client| {
             *checks += 1;
             if self.has_no_more_takers(agent, client) {
@@ -105,7 +115,10 @@ impl HierarchicalAllocator {
             *checks += preferences.extra_work();
             let eligible = match last.take() {
                 Some(last) if last.is_for(client, preferences) => last,
-                _ => self.eligible(agent, client, preferences),
+                _ => {
+                    *checks += scan;
+                    self.eligible(agent, client, preferences)
+                }
             };
             withheld |= eligible.by_headroom;
             if eligible.by_limit && limited.last() != Some(&client.top) {

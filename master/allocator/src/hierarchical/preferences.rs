@@ -43,10 +43,11 @@ impl Preferences {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns the extra work of matching the constraints' regular expressions against one agent. One unit of work is
-    /// the check whether one agent can be offered to a framework that has no regular expressions.
+    /// Returns the extra work of matching the constraints and the framework's own minimum offer size against one agent.
+    /// One unit of work is the check whether one agent can be offered to a framework that has neither.
     pub(super) fn extra_work(&self) -> usize {
-        self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
+        let alternatives = if self.has_own_minimum { self.minimum.len() } else { 0 };
+        alternatives + self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
     }
 
     /// Returns whether the agent satisfies the constraints.

@@ -167,3 +167,25 @@ fn small_tasks_use_up_the_budget_of_their_principal() {
     let refused = cluster.take_statuses(stream).len();
     assert!((100..200).contains(&refused), "{refused} tasks were refused");
 }
+
+#[test]
+fn refuses_roles_beyond_the_allocation_work_of_their_principal() {
+    use v1::framework_info::{Capability, capability};
+    let mut cluster = Cluster::new();
+    // 1000 roles with 10 levels each take a fifth of the budget.
+    let info = v1::FrameworkInfo {
+        roles: (0..1000).map(|number| format!("a/b/c/d/e/f/g/h/i/{number}")).collect(),
+        capabilities: vec![Capability { r#type: Some(capability::Type::MultiRole as i32) }],
+        ..framework_info(true)
+    };
+    let ids = [(); 5].map(|()| subscribe(&mut cluster, "bob", info.clone()).expect("admitted"));
+    let refused = subscribe(&mut cluster, "bob", framework_info(true)).expect_err("too many roles");
+    assert!(refused.contains("would need 50001 checks per agent"), "{refused}");
+    subscribe(&mut cluster, "ann", info.clone()).expect("another principal");
+
+    let known = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info };
+    subscribe(&mut cluster, "bob", known.clone()).expect("an unchanged framework");
+    let smaller = v1::FrameworkInfo { roles: vec!["a".to_owned()], ..known };
+    subscribe(&mut cluster, "bob", smaller).expect("fewer roles");
+    subscribe(&mut cluster, "bob", framework_info(true)).expect("the budget has room again");
+}

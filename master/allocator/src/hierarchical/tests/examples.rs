@@ -538,3 +538,20 @@ fn expensive_constraints_shorten_passes() {
     let passes = passes(FrameworkOptions { constraints, ..in_roles(&["r"]) });
     assert!((5..=100).contains(&passes), "{passes}");
 }
+
+#[test]
+fn pass_leaves_part_of_an_agent_with_many_reservations_to_the_next_pass() {
+    const ROLES: usize = 1000;
+    let mut a = allocator();
+    let roles = Vec::from_iter((0..ROLES).map(|number| format!("r{number}")));
+    let names = Vec::from_iter(roles.iter().map(String::as_str));
+    a.add_framework(at(0), &"A".into(), in_roles(&names));
+    let total: Resources = names.iter().map(|role| reserved(room(1, 0), role)).sum();
+    add_agent(&mut a, at(0), "s1", total);
+    let mut offers = a.allocate(at(0)).len();
+    assert!((1..ROLES).contains(&offers), "{offers} offers");
+    for _ in 0..ROLES {
+        offers += a.allocate(at(0)).len();
+    }
+    assert_eq!(offers, ROLES);
+}

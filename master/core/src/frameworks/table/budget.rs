@@ -4,6 +4,8 @@
 //! client can subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore
 //! all frameworks of a principal share a memory budget. When it is used up, new frameworks and tasks are rejected;
 //! existing frameworks and tasks stay.
+//!
+//! A second budget limits the work that the frameworks of one principal cause in the allocator.
 
 use std::collections::BTreeMap;
 
@@ -39,11 +41,32 @@ fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
     roles_of(info).iter().map(|role| role.split('/').count() * (ROLE_BYTES + 2 * role.len())).sum()
 }
 
+/// Maximum work of checking one agent against all frameworks of a principal, as [`allocation_work`] counts it. The
+/// allocator cannot interrupt the search for a framework that takes an agent's resources.
+const WORK_MAX: usize = 50_000;
+
+/// Returns the work of checking whether one agent can be offered to the framework. Each level of a role, each amount in
+/// a minimum offer size and each offer constraint counts as 1. Regular expressions add to that.
+fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> usize {
+    let levels: usize = roles_of(info).iter().map(|role| role.split('/').count()).sum();
+    let amounts: usize = info
+        .offer_filters
+        .values()
+        .filter_map(|filters| filters.min_allocatable_resources.as_ref())
+        .flat_map(|minimum| &minimum.quantities)
+        .map(|alternative| alternative.quantities.len())
+        .sum();
+    let matching: usize = constraints.by_role.values().map(|of_role| of_role.extra_work()).sum();
+    levels + amounts + matching
+}
+
 /// Memory that frameworks use, by the principal that subscribed them. Unauthenticated frameworks share one budget.
 #[derive(Debug)]
 pub(super) struct FrameworkBudgets {
     by_principal: BTreeMap<Option<String>, usize>,
     bytes_max: usize,
+    /// Sum of [`allocation_work`] over the frameworks of each principal.
+    work_by_principal: BTreeMap<Option<String>, usize>,
 }
 
 /// Number of bytes that a framework counts against the memory budget of its principal.
@@ -55,15 +78,18 @@ pub(crate) struct FrameworkBytes {
     pub(super) info: usize,
     /// Size of the framework's tasks, executors and operations.
     tasks: usize,
+    /// The framework's [`allocation_work`], which has its own budget.
+    work: usize,
 }
 
 impl FrameworkBytes {
     pub(crate) fn new(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> Self {
+        let work = allocation_work(info, constraints);
         let read: usize = constraints.by_role.values().map(|of_role| of_role.bytes()).sum();
         let constraints = read + memory_of(&*constraints.said);
         let roles = roles_bytes(info);
         let info = memory_of(info);
-        Self { own: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0 }
+        Self { own: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0, work }
     }
 
     pub(crate) fn total(self) -> usize {
@@ -73,7 +99,11 @@ impl FrameworkBytes {
 
 impl Default for FrameworkBudgets {
     fn default() -> Self {
-        Self { by_principal: BTreeMap::new(), bytes_max: BYTES_MAX }
+        Self {
+            by_principal: BTreeMap::new(),
+            bytes_max: BYTES_MAX,
+            work_by_principal: BTreeMap::new(),
+        }
     }
 }
 
@@ -81,6 +111,8 @@ impl FrameworkBudgets {
     pub(super) fn add(&mut self, framework: &Framework) {
         *self.by_principal.entry(framework.principal.clone()).or_default() +=
             framework.bytes.total();
+        *self.work_by_principal.entry(framework.principal.clone()).or_default() +=
+            framework.bytes.work;
     }
 
     /// Subtracts a framework from its principal's budget. The framework must not have changed since it was added.
@@ -89,6 +121,9 @@ impl FrameworkBudgets {
         *used = used.saturating_sub(framework.bytes.total());
         if *used == 0 {
             self.by_principal.remove(&framework.principal);
+            self.work_by_principal.remove(&framework.principal);
+        } else if let Some(work) = self.work_by_principal.get_mut(&framework.principal) {
+            *work = work.saturating_sub(framework.bytes.work);
         }
     }
 
@@ -123,6 +158,21 @@ impl FrameworkBudgets {
         if let Some(used) = self.by_principal.get_mut(principal) {
             *used = used.saturating_sub(bytes);
         }
+    }
+
+    /// Checks that `more` additional [`allocation_work`] fits into the principal's budget.
+    fn check_work(&self, principal: Option<&str>, more: usize) -> Result<(), String> {
+        let used = self.work_by_principal.get(&principal.map(str::to_owned)).copied();
+        let wanted = used.unwrap_or_default() + more;
+        if more == 0 || wanted <= WORK_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "the frameworks of {} would need {wanted} checks per agent for their roles, offer \
+             filters and offer constraints, but the limit is {WORK_MAX}: remove frameworks, or \
+             use fewer roles, filters or constraints",
+            owner(principal)
+        ))
     }
 
     /// Checks that `more` additional bytes fit into the principal's budget.
@@ -162,6 +212,8 @@ impl Frameworks {
     ) -> Result<(), String> {
         let more = bytes.own.saturating_sub(known.map_or(0, |known| known.bytes.own));
         let owner = known.and_then(|known| known.principal.as_deref()).or(principal);
+        let more_work = bytes.work.saturating_sub(known.map_or(0, |known| known.bytes.work));
+        self.budgets.check_work(owner, more_work)?;
         if more == 0 { Ok(()) } else { self.budgets.check(owner, more) }
     }
 
