@@ -102,6 +102,7 @@ pub trait Allocator: Send {
     ///
     /// `refuse` sets a decline filter: for that duration, the framework is not offered these resources, or a subset,
     /// from this agent in this role. `Some(ZERO)` is raised to [`AllocatorConfig::pause`]; `None` sets no filter.
+    /// The duration is shortened while the decline filters of the framework's principal use too much memory.
     /// Recovering resources that were not allocated changes nothing and makes `check_invariants` fail.
     fn recover(
         &mut self,
@@ -164,6 +165,8 @@ pub trait Allocator: Send {
 /// A framework's roles, capabilities and offer preferences.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FrameworkOptions {
+    /// The framework's principal. The frameworks of one principal share a memory budget for decline filters.
+    pub principal: Option<String>,
     /// Roles to which the framework is subscribed.
     pub roles: BTreeSet<String>,
     /// Roles in which offers are suppressed.

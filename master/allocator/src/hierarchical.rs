@@ -19,6 +19,7 @@ mod offer_cache;
 mod pass;
 mod preferences;
 mod quotas;
+mod refusal_budget;
 mod refusals;
 mod roles;
 #[cfg(test)]
@@ -37,6 +38,7 @@ use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
 use self::preferences::{Preferences, suffices};
 use self::quotas::{QuotaPriority, Quotas, open};
+use self::refusal_budget::{RefusalBudgets, Usage};
 use self::refusals::Refusals;
 use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
@@ -50,6 +52,7 @@ pub struct HierarchicalAllocator {
     minimum: Arc<[Amounts]>,
     tree: RoleTree,
     refusals: Refusals,
+    refusal_budgets: RefusalBudgets,
     quotas: Quotas,
     frameworks: BTreeMap<FrameworkId, Framework>,
     /// Number of frameworks that set their own minimum offer size.
@@ -70,6 +73,8 @@ pub struct HierarchicalAllocator {
 struct Framework {
     options: FrameworkOptions,
     active: bool,
+    /// The memory that the decline filters of the framework's principal use.
+    refusal_usage: Arc<Usage>,
 }
 
 impl Framework {
@@ -95,6 +100,7 @@ impl HierarchicalAllocator {
             hold_back: HoldBack::new(config.hold_back),
             config,
             refusals: Refusals::default(),
+            refusal_budgets: RefusalBudgets::default(),
             quotas: Quotas::new(minimum.clone()),
             minimum,
             frameworks: BTreeMap::new(),
@@ -259,7 +265,8 @@ impl HierarchicalAllocator {
         active: bool,
     ) {
         let has_minimum = !options.min_allocatable.is_empty();
-        let entry = Framework { options, active };
+        let refusal_usage = self.refusal_budgets.usage_of(&options.principal);
+        let entry = Framework { options, active, refusal_usage };
         let before = self.frameworks.insert(framework.clone(), entry);
         let was = before.as_ref().is_some_and(|known| !known.options.min_allocatable.is_empty());
         self.count_custom_minimum(was, has_minimum);
@@ -320,7 +327,7 @@ impl HierarchicalAllocator {
             && known.active
             && known.options.roles.contains(role)
         {
-            self.refusals.refuse(client, number, what.clone(), until);
+            self.refusals.refuse(client, number, what.clone(), until, &known.refusal_usage);
         }
         self.count_returned(client, what, &less, last);
         self.reindex(number);

@@ -16,6 +16,7 @@
 //!   - `hierarchical::amounts`: sums of scalars, and dominant shares.
 //!   - `hierarchical::agents`: total, allocated and free resources of each agent.
 //!   - `hierarchical::refusals`: decline filters.
+//!   - `hierarchical::refusal_budget`: the memory limit for the decline filters of a principal.
 //!   - `hierarchical::quotas`: limits and guarantees of top-level roles.
 //!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
 //!   - `hierarchical::check`: invariant checks.

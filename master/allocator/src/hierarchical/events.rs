@@ -210,8 +210,12 @@ impl Allocator for HierarchicalAllocator {
         refuse: Option<Duration>,
     ) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
-        let mut until =
-            refuse.map(|asked| now.plus(asked.max(self.config.pause).min(MAXIMUM_REFUSAL)));
+        let mut until = refuse.map(|asked| {
+            let longest = self.frameworks.get(framework).map_or(MAXIMUM_REFUSAL, |known| {
+                self.refusal_budgets.longest_refusal(&known.refusal_usage)
+            });
+            now.plus(asked.max(self.config.pause).min(longest))
+        });
         if is_on(Bug::AllocatorKeepsFilters) {
             until = until.map(|_| u64::MAX);
         }

@@ -5,20 +5,25 @@
 //! with the declined offer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use mezzo_types::Resources;
 
 use super::agent_set::AgentSet;
 use super::agents::AgentNo;
+use super::refusal_budget::{Declined, Usage};
 use super::roles::NodeId;
 
 /// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
 /// keeps declining different combinations. The decline filter that expires first is evicted.
 const PER_PAIR: usize = 8;
 
+/// Number of neighbouring decline filters on each side that are searched for an equal resource list to share.
+const NEIGHBOURS: usize = 8;
+
 struct Refusal {
     client: NodeId,
-    refused: Resources,
+    refused: Declined,
     /// Expiry time, in monotonic nanoseconds.
     until: u64,
 }
@@ -41,19 +46,23 @@ impl Refusals {
         agent: AgentNo,
         refused: Resources,
         until: u64,
+        usage: &Arc<Usage>,
     ) {
         if self.on.len() <= agent.at() {
             self.on.resize_with(agent.at() + 1, Vec::new);
         }
         self.change(agent, |all| {
             let own = of(all, client);
-            if all[own.clone()].iter().any(|r| r.until >= until && r.refused.contains(&refused)) {
+            if all[own.clone()]
+                .iter()
+                .any(|r| r.until >= until && r.refused.resources().contains(&refused))
+            {
                 return;
             }
             let first = own.start;
             let mut end = own.end;
             for at in own.rev() {
-                if all[at].until <= until && refused.contains(&all[at].refused) {
+                if all[at].until <= until && refused.contains(all[at].refused.resources()) {
                     all.remove(at);
                     end -= 1;
                 }
@@ -64,6 +73,8 @@ impl Refusals {
                 all.remove(soonest);
                 end -= 1;
             }
+            let neighbours = all[end.saturating_sub(NEIGHBOURS)..].iter().take(2 * NEIGHBOURS);
+            let refused = Declined::new(refused, usage, neighbours.map(|other| &other.refused));
             all.insert(end, Refusal { client, refused, until });
         });
         self.by.entry(client).or_default().insert(agent);
@@ -74,7 +85,9 @@ impl Refusals {
     pub(super) fn blocks(&self, client: NodeId, agent: AgentNo, offer: &Resources) -> Option<u64> {
         let all = self.on.get(agent.at()).filter(|all| !all.is_empty())?;
         let own = all[of(all, client)].iter();
-        own.filter(|refusal| refusal.refused.contains(offer)).map(|refusal| refusal.until).max()
+        own.filter(|refusal| refusal.refused.resources().contains(offer))
+            .map(|refusal| refusal.until)
+            .max()
     }
 
     /// Removes expired decline filters and returns their agents and clients (frameworks in roles).
@@ -140,6 +153,10 @@ impl Refusals {
         let first = |all: &[Refusal]| all.iter().map(|refusal| refusal.until).min();
         let before = first(all);
         change(all);
+        // Free the space of removed filters, which no budget counts.
+        if all.capacity() > 4 * (all.len() + PER_PAIR) {
+            all.shrink_to(2 * all.len());
+        }
         let after = first(all);
         if before != after {
             if let Some(before) = before {

@@ -317,6 +317,7 @@ pub(crate) fn options(
     constraints: ConstraintsOfRoles,
 ) -> FrameworkOptions {
     FrameworkOptions {
+        principal: info.principal.clone(),
         constraints: constraints.by_role,
         roles: roles_of(info),
         suppressed: suppressed.iter().cloned().collect(),

@@ -555,3 +555,28 @@ fn pass_leaves_part_of_an_agent_with_many_reservations_to_the_next_pass() {
     }
     assert_eq!(offers, ROLES);
 }
+
+#[test]
+fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
+    let mut a = allocator();
+    a.refusal_budgets.bytes_max = 1;
+    let of = |principal: &str| FrameworkOptions {
+        principal: Some(principal.to_owned()),
+        ..in_roles(&["r"])
+    };
+    let decline = |a: &mut HierarchicalAllocator, now: Now, framework: &str| {
+        assert_eq!(allocate(a, now), [format!("{framework} r s1 cpus:1; mem:64")]);
+        let offer = room(1, 64).allocate("r");
+        recover(a, now, framework, "s1", &offer, Some(Duration::from_secs(3600)));
+    };
+    add_agent(&mut a, at(0), "s1", room(1, 64));
+    for (ms, framework, principal) in [(0, "A", "bob"), (100, "B", "bob"), (200, "C", "ann")] {
+        a.add_framework(at(ms), &framework.into(), of(principal));
+        decline(&mut a, at(ms), framework);
+    }
+    // The filter of A used up the budget of `bob`, so only the filter of B expires early.
+    assert_eq!(allocate(&mut a, at(5000)), NONE);
+    a.remove_framework(&"A".into());
+    decline(&mut a, at(6000), "B");
+    assert_eq!(allocate(&mut a, at(60_000)), NONE, "the removal of A freed the budget");
+}

@@ -1,0 +1,141 @@
+//! Limits the memory of the decline filters of one principal.
+//!
+//! A framework can set decline filters for a year, in each of its roles and on each agent. Beyond the budget, new
+//! filters last only seconds. The framework then gets more offers than it wants, and other principals are not affected.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use mezzo_types::{Resource, Resources, Value};
+
+use crate::MAXIMUM_REFUSAL;
+
+/// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents each.
+const BYTES_MAX: usize = 256 << 20;
+
+/// Maximum duration of a new decline filter while the budget is used up. This is Mesos' default duration.
+const SHORT_REFUSAL: Duration = Duration::from_secs(5);
+
+/// Memory of one decline filter without its resources, in bytes.
+const FILTER_BYTES: usize = 32;
+
+/// Memory overhead of a list of resources, or of a disk's description, in bytes.
+const OVERHEAD_BYTES: usize = 256;
+
+/// Memory overhead of a label or a set item, in bytes.
+const TEXT_BYTES: usize = 64;
+
+/// The memory that the decline filters of one principal use. A filter subtracts its size when it is dropped.
+#[derive(Default)]
+pub(super) struct Usage(AtomicUsize);
+
+impl Usage {
+    fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn subtract(&self, bytes: usize) {
+        self.0.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+/// The memory usage of all principals that have frameworks or decline filters.
+pub(super) struct RefusalBudgets {
+    by_principal: BTreeMap<Option<String>, Weak<Usage>>,
+    pub(super) bytes_max: usize,
+}
+
+impl Default for RefusalBudgets {
+    fn default() -> Self {
+        Self { by_principal: BTreeMap::new(), bytes_max: BYTES_MAX }
+    }
+}
+
+impl RefusalBudgets {
+    /// Returns the counter that all frameworks of the principal share.
+    pub(super) fn usage_of(&mut self, principal: &Option<String>) -> Arc<Usage> {
+        if let Some(usage) = self.by_principal.get(principal).and_then(Weak::upgrade) {
+            return usage;
+        }
+        self.by_principal.retain(|_, usage| usage.strong_count() > 0);
+        let usage = Arc::new(Usage::default());
+        self.by_principal.insert(principal.clone(), Arc::downgrade(&usage));
+        usage
+    }
+
+    /// Returns the maximum duration of the principal's next decline filter.
+    pub(super) fn longest_refusal(&self, usage: &Usage) -> Duration {
+        let has_room = usage.0.load(Ordering::Relaxed) < self.bytes_max;
+        if has_room { MAXIMUM_REFUSAL } else { SHORT_REFUSAL }
+    }
+}
+
+/// A list of declined resources. It counts once, however many filters of the principal share it.
+struct List {
+    resources: Resources,
+    bytes: usize,
+    usage: Arc<Usage>,
+}
+
+impl Drop for List {
+    fn drop(&mut self) {
+        self.usage.subtract(self.bytes);
+    }
+}
+
+/// The resources of one decline filter, charged to a principal until the value is dropped.
+pub(super) struct Declined(Arc<List>);
+
+impl Declined {
+    /// Charges a new filter to `usage`. Reuses the list of a filter in `others` if it is equal and has the same
+    /// principal.
+    pub(super) fn new<'a>(
+        resources: Resources,
+        usage: &Arc<Usage>,
+        mut others: impl Iterator<Item = &'a Declined>,
+    ) -> Self {
+        usage.add(FILTER_BYTES);
+        let equal = others
+            .find(|other| Arc::ptr_eq(&other.0.usage, usage) && other.0.resources == resources);
+        if let Some(equal) = equal {
+            return Declined(Arc::clone(&equal.0));
+        }
+        let bytes = OVERHEAD_BYTES + resources.iter().map(resource_bytes).sum::<usize>();
+        usage.add(bytes);
+        Declined(Arc::new(List { resources, bytes, usage: Arc::clone(usage) }))
+    }
+
+    pub(super) fn resources(&self) -> &Resources {
+        &self.0.resources
+    }
+}
+
+impl Drop for Declined {
+    fn drop(&mut self) {
+        self.0.usage.subtract(FILTER_BYTES);
+    }
+}
+
+/// Estimates the memory of a resource. Labels count too, because a filter keeps them after their reservation is gone.
+fn resource_bytes(resource: &Resource) -> usize {
+    let value = match &resource.value {
+        Value::Scalar(_) => 0,
+        Value::Ranges(ranges) => ranges.iter().count() * size_of::<(u64, u64)>(),
+        Value::Set(items) => items.len() * TEXT_BYTES,
+    };
+    let mut bytes = size_of::<Resource>() + value;
+    for reservation in resource.reservations.iter() {
+        bytes += size_of_val(reservation) + reservation.role.len();
+        for (key, value) in reservation.labels.iter() {
+            bytes += TEXT_BYTES + key.len() + value.map_or(0, str::len);
+        }
+    }
+    if let Some(disk) = &resource.disk {
+        bytes += OVERHEAD_BYTES;
+        bytes += disk.persistence.as_ref().map_or(0, |persistence| persistence.id.len());
+        bytes += disk.volume.as_ref().map_or(0, |volume| volume.container_path.len());
+    }
+    bytes
+}
