@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{decoded_size, memory_of, v1};
-use mezzo_types::{RESOURCES_MAX, Resources, check_attribute_sizes, user_of};
+use mezzo_types::{RESOURCES_MAX, Resources, Value, check_attribute_sizes, user_of};
 use prost::Message;
 
 use crate::operator::OperatorCommand;
@@ -196,8 +196,28 @@ pub(crate) fn resource_bytes(resource: &v1::Resource) -> usize {
 /// A function that returns the size of a resource.
 type Measure = fn(&v1::Resource) -> usize;
 
+/// Maximum number of ranges, mostly of ports, that may be left of the offered resources after a launch, and that an
+/// agent's resources may have after an operation. Taking ports from the middle of a range splits that range in two.
+pub(crate) const RANGES_MAX: usize = 2500;
+
+/// Returns the number of separate ranges in all resources of type RANGES.
+pub(crate) fn count_ranges(resources: &Resources) -> usize {
+    let ranges = resources.iter().map(|resource| match &resource.value {
+        Value::Ranges(ranges) => ranges.iter().count(),
+        Value::Scalar(_) | Value::Set(_) => 0,
+    });
+    ranges.sum()
+}
+
 /// Checks the size limits for an agent's resources after an operation such as RESERVE or CREATE.
 pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Result<(), String> {
+    let ranges = count_ranges(after);
+    if ranges > count_ranges(before).max(RANGES_MAX) {
+        return Err(format!(
+            "the operation would split the agent's ports into {ranges} ranges: at most \
+             {RANGES_MAX} are allowed; use consecutive ports"
+        ));
+    }
     let check = |resources: &Resources, measure: Measure| {
         let messages = resources.to_proto();
         agent_resources(&messages, measure)?;

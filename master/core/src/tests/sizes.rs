@@ -291,3 +291,49 @@ fn errors_stay_short_with_large_reservation_labels() {
     assert_eq!(status.state(), TaskState::TaskError);
     assert!(status.message().len() < 4000, "{} bytes", status.message().len());
 }
+
+/// Returns 3000 ports that are not adjacent to each other.
+fn scattered_ports() -> Vec<v1::Resource> {
+    let mut ports = resources("ports:[1-1]");
+    let ranges = (5000..8000).map(|n| v1::value::Range { begin: 2 * n, end: 2 * n });
+    ports[0].ranges.get_or_insert_default().range = ranges.collect();
+    ports
+}
+
+#[test]
+fn refuses_executors_that_leave_too_many_ranges_of_ports() {
+    let mut cluster = Cluster::new();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024;ports:[10000-60000]");
+    let (stream, id) = cluster.framework(framework_info(true));
+    cluster.advance(Duration::from_secs(1));
+    let offers = cluster.take_offers(stream);
+    let mut info = task("t", &agent, "cpus:1");
+    info.executor = Some(v1::ExecutorInfo {
+        executor_id: v1::ExecutorId { value: "e".to_owned() },
+        command: info.command.take(),
+        resources: scattered_ports(),
+        ..v1::ExecutorInfo::default()
+    });
+    cluster.launch(stream, &id, &[&offers[0]], vec![info]);
+    let status = cluster.take_statuses(stream).remove(0);
+    assert!(status.message().contains("executor 'e' would split"), "{}", status.message());
+}
+
+#[test]
+fn refuses_reservations_that_leave_too_many_ranges_of_ports() {
+    let mut cluster = Cluster::new();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024;ports:[10000-60000]");
+    let mut reserved = scattered_ports();
+    reserved[0].reservations.push(v1::resource::ReservationInfo {
+        r#type: Some(v1::resource::reservation_info::Type::Dynamic as i32),
+        role: Some("web".to_owned()),
+        ..Default::default()
+    });
+    let reserve = v1::offer::Operation {
+        r#type: Some(v1::offer::operation::Type::Reserve as i32),
+        reserve: Some(v1::offer::operation::Reserve { source: Vec::new(), resources: reserved }),
+        ..v1::offer::Operation::default()
+    };
+    let refused = cluster.operate(&agent, reserve).expect_err("too many ranges");
+    assert!(refused.to_string().contains("would split the agent's ports"), "{refused}");
+}

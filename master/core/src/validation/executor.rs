@@ -226,6 +226,9 @@ fn executor_resources(
             context.role
         )),
         Some(_) => Ok(None),
-        None => Ok(Some(wanted)),
+        None => {
+            task::leaves_few_ranges(&format!("executor '{id}'"), &wanted, context.remaining)?;
+            Ok(Some(wanted))
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! Validation of tasks.
 
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Resources, Scalar, Value};
+use mezzo_types::{AgentId, Resources, Scalar};
+
+use crate::size::{RANGES_MAX, count_ranges};
 
 /// Context for validating a task.
 #[derive(Clone, Copy)]
@@ -173,25 +175,18 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
     Ok(wanted)
 }
 
-/// Maximum number of ranges, mostly of ports, that may be left of the offered resources after a launch. A task that
-/// takes ports from the middle of a range splits that range in two.
-const RANGES_MAX: usize = 2500;
-
-/// Checks that the task does not split the offer's free ports into too many ranges. Each later task would have to
+/// Checks that a task or executor does not split the offer's free ports into too many ranges. Each later task would have to
 /// process all these ranges.
-fn leaves_few_ranges(who: &str, wanted: &Resources, remaining: &Resources) -> Result<(), String> {
-    let count = |resources: &Resources| -> usize {
-        let ranges = resources.iter().map(|resource| match &resource.value {
-            Value::Ranges(ranges) => ranges.iter().count(),
-            Value::Scalar(_) | Value::Set(_) => 0,
-        });
-        ranges.sum()
-    };
-    let (asked, before) = (count(wanted), count(remaining));
+pub(super) fn leaves_few_ranges(
+    who: &str,
+    wanted: &Resources,
+    remaining: &Resources,
+) -> Result<(), String> {
+    let (asked, before) = (count_ranges(wanted), count_ranges(remaining));
     if asked == 0 || before + asked <= RANGES_MAX {
         return Ok(());
     }
-    let after = count(&remaining.without(wanted));
+    let after = count_ranges(&remaining.without(wanted));
     if after <= before.max(RANGES_MAX) {
         return Ok(());
     }
