@@ -151,9 +151,10 @@ impl Standby {
             // the framework claimed.
             info.principal = Some(record.principal.clone());
         }
+        let principal = (!record.principal.is_empty()).then(|| record.principal.clone());
         if record.state() == framework_record::State::Completed {
             self.complete(now, id);
-            self.master.frameworks.ban(id.clone());
+            self.master.frameworks.ban(id.clone(), principal);
             return;
         }
         let master = &mut self.master;
@@ -163,7 +164,6 @@ impl Standby {
         }
         master.allocator.add_framework(now, id, options(&info, &[], ConstraintsOfRoles::default()));
         master.allocator.deactivate_framework(id);
-        let principal = (!record.principal.is_empty()).then(|| record.principal.clone());
         let constraints = ConstraintsOfRoles::default();
         let mut framework = Framework::new(id.clone(), info, principal, &constraints);
         framework.restore(record);

@@ -4,6 +4,7 @@
 //! The id of a removed framework is banned. Only [`Frameworks`] connects, disconnects and removes frameworks and adds
 //! their tasks and executors, so that indexes and budgets stay consistent.
 
+mod bans;
 mod budget;
 mod disconnected;
 mod framework;
@@ -15,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, Now, TaskId};
 
+use self::bans::Bans;
 use self::budget::FrameworkBudgets;
 pub(crate) use self::budget::{FrameworkBytes, owner};
 #[cfg(test)]
@@ -25,11 +27,6 @@ use crate::input::StreamId;
 use crate::invariants::Violation;
 use crate::tasks::{ExecutorKey, Task, TaskMut};
 
-/// Maximum number of removed frameworks whose ids cannot be used again (Mesos: `--max_completed_frameworks`, default
-/// 50). Beyond this number, the oldest id is forgotten. That is the smallest id, because ids are issued in ascending
-/// order.
-const COMPLETED_MAX: usize = 10_000;
-
 /// All known frameworks and their indexes.
 #[derive(Default)]
 pub(crate) struct Frameworks {
@@ -38,7 +35,7 @@ pub(crate) struct Frameworks {
     disconnected: Disconnected,
     budgets: FrameworkBudgets,
     /// Removed frameworks, whose ids cannot be reused.
-    completed: BTreeSet<FrameworkId>,
+    completed: Bans,
 }
 
 impl Frameworks {
@@ -88,7 +85,7 @@ impl Frameworks {
         }
         self.disconnected.remove(&mut framework);
         self.budgets.remove(&framework);
-        self.completed.insert(id.clone());
+        self.completed.insert(id.clone(), framework.principal.clone());
         Some(framework)
     }
 
@@ -116,22 +113,22 @@ impl Frameworks {
     }
 
     /// Bans the id of a framework that the registry lists as removed.
-    pub(crate) fn ban(&mut self, id: FrameworkId) {
-        self.completed.insert(id);
+    pub(crate) fn ban(&mut self, id: FrameworkId, principal: Option<String>) {
+        self.completed.insert(id, principal);
     }
 
     pub(crate) fn unban(&mut self, id: &FrameworkId) {
         self.completed.remove(id);
     }
 
-    /// Removes and returns the oldest banned framework id if more than `COMPLETED_MAX` ids are banned.
+    /// Removes and returns a banned framework id if too many ids are banned.
     pub(crate) fn next_to_unban(&mut self) -> Option<FrameworkId> {
-        if self.completed.len() > COMPLETED_MAX { self.completed.pop_first() } else { None }
+        self.completed.pop_surplus()
     }
 
-    /// Returns the ids of removed frameworks; the oldest comes first.
+    /// Returns the ids of removed frameworks.
     pub(crate) fn completed(&self) -> &BTreeSet<FrameworkId> {
-        &self.completed
+        self.completed.ids()
     }
 
     pub(crate) fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<&Task> {
