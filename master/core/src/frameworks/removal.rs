@@ -87,11 +87,12 @@ impl Master {
         // The API lists only the newest `completed_frameworks` completed frameworks. Drop the statistics of the
         // framework that has just fallen off that list.
         if let Some(old) =
-            self.frameworks.completed().iter().rev().nth(self.config.completed_frameworks)
+            self.frameworks.recently_completed().nth(self.config.completed_frameworks)
         {
             self.statistics.forget_framework(old);
         }
         while let Some(oldest) = self.frameworks.next_to_unban() {
+            self.statistics.forget_framework(&oldest);
             let framework_id = oldest.to_string();
             self.output.persist(CommandKind::RemoveFramework(RemoveFramework { framework_id }));
         }

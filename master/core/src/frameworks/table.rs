@@ -131,6 +131,11 @@ impl Frameworks {
         self.completed.ids()
     }
 
+    /// Returns the ids of removed frameworks, starting with the framework that was removed last.
+    pub(crate) fn recently_completed(&self) -> impl Iterator<Item = &FrameworkId> {
+        self.completed.newest_first()
+    }
+
     pub(crate) fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<&Task> {
         self.by_id.get(framework)?.tasks.get(id)
     }

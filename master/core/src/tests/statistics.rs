@@ -180,3 +180,13 @@ fn operations_are_counted_by_state() {
     cluster.input(crate::Input::MarkAgentGone { request, agent: agent.as_str().into() });
     assert_eq!(now(&cluster), (0, 1, 1));
 }
+
+#[test]
+fn counters_are_dropped_in_whatever_order_frameworks_end() {
+    let mut cluster = Cluster::with(|config| config.completed_frameworks = 2);
+    let frameworks = [(); 6].map(|()| cluster.framework(framework_info(true)));
+    for (stream, id) in frameworks.iter().rev() {
+        cluster.call(*stream, id, call::Type::Teardown, |_| {}).expect("the call succeeds");
+    }
+    assert_eq!(cluster.master.statistics().frameworks.len(), 2);
+}

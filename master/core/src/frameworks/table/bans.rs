@@ -30,6 +30,11 @@ impl Bans {
         &self.ids
     }
 
+    /// Returns the banned ids, starting with the newest ban.
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = &FrameworkId> {
+        self.by_number.values().rev()
+    }
+
     pub(super) fn insert(&mut self, id: FrameworkId, principal: Option<String>) {
         self.remove(&id);
         let number = self.next_number;
