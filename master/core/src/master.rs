@@ -130,7 +130,7 @@ impl Master {
                 Timer::Removal => self.run_removals(now),
                 Timer::RegistryGc => self.prune_registry(now),
                 Timer::OfferTimeout(offer) => self.offer_timeout(now, &offer),
-                Timer::InverseOffer(agent) => self.inverse_filter_expired(&agent),
+                Timer::InverseOffer(agent, _) => self.inverse_filter_expired(&agent),
                 Timer::Throttle(limit) => self.throttle_timeout(now, limit),
             }
         }

@@ -25,8 +25,8 @@ pub(crate) enum Timer {
     RegistryGc,
     /// The offer timeout expired.
     OfferTimeout(OfferId),
-    /// A framework's filter for inverse offers of the agent may have expired.
-    InverseOffer(AgentId),
+    /// A framework's filter for inverse offers of the agent has expired.
+    InverseOffer(AgentId, FrameworkId),
     /// The next call queued for this rate limit is due.
     Throttle(usize),
 }

@@ -174,7 +174,7 @@ impl Master {
                 timestamp: v1::TimeInfo { nanoseconds: now.unix_ns },
             });
             answered = true;
-            self.timers.set(until, Timer::InverseOffer(key.0));
+            self.timers.set(until, Timer::InverseOffer(key.0, key.1));
         }
         if answered {
             self.view_maintenance();
@@ -213,6 +213,8 @@ impl Master {
         for framework in self.inverse_offers.of_agent(id) {
             let key = (id.clone(), framework);
             let Some(asked) = self.inverse_offers.asked.remove(&key) else { continue };
+            self.timers
+                .cancel(asked.refused_until_ns, Timer::InverseOffer(id.clone(), key.1.clone()));
             let Some(offer) = asked.outstanding else { continue };
             self.inverse_offers.out.remove(&offer);
             self.output.view(ViewChange::InverseOfferRemoved((&offer).into()));
@@ -231,8 +233,10 @@ impl Master {
 
     /// Drops the inverse offers and filters of a disconnected framework. Its responses are kept.
     pub(crate) fn forget_inverse_offers_of_framework(&mut self, id: &FrameworkId) {
-        for ((_, framework), asked) in &mut self.inverse_offers.asked {
+        for ((agent, framework), asked) in &mut self.inverse_offers.asked {
             if framework == id {
+                self.timers
+                    .cancel(asked.refused_until_ns, Timer::InverseOffer(agent.clone(), id.clone()));
                 asked.refused_until_ns = 0;
                 asked.outstanding = None;
             }

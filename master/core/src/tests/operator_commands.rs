@@ -645,3 +645,24 @@ fn full_disk_rejects_operator_commands() {
     let refusal = order(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));
     assert_eq!(refusal, Err(Refusal::Unavailable("the disk is full".to_owned())));
 }
+
+#[test]
+fn resubscription_cancels_the_timer_of_an_inverse_offer_filter() {
+    let mut cluster = Cluster::new();
+    let (stream, id) = cluster.framework(framework_info(true));
+    let (_, agent) = cluster.agent("cpus:8;mem:1024");
+    done(&mut cluster, schedule(&["host"], 100));
+    cluster.advance(Duration::from_secs(1));
+    let asked = cluster.take_events(stream).into_iter().find_map(|event| event.inverse_offers);
+    let answer = call::AcceptInverseOffers {
+        inverse_offer_ids: vec![asked.expect("INVERSE_OFFERS").inverse_offers.remove(0).id],
+        filters: Some(v1::Filters { refuse_seconds: Some(3600.0) }),
+    };
+    let accept = |c: &mut v1::scheduler::Call| c.accept_inverse_offers = Some(answer);
+    cluster.call(stream, &id, call::Type::AcceptInverseOffers, accept).expect("accepted");
+    let due = cluster.now.plus(Duration::from_secs(3600));
+    let timer = crate::timers::Timer::InverseOffer(agent.into(), (&id).into());
+    assert!(cluster.master.timers.has(due, timer.clone()));
+    cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
+    assert!(!cluster.master.timers.has(due, timer));
+}
