@@ -145,14 +145,16 @@ pub(crate) fn may_operate(
     }
 }
 
-/// Returns the role and principal of every reservation that is in `some` but not in `others`.
+/// Returns the role and principal of every reservation that is in `some` but not in `others`. Reservations with
+/// different labels are different reservations.
 fn levels_beyond(some: &Resources, others: &Resources) -> BTreeSet<(String, String)> {
-    let levels = |resources: &Resources| -> BTreeSet<(String, String)> {
-        let stacks = resources.iter().flat_map(|resource| resource.reservations.to_vec());
-        let level = |level: mezzo_types::Reservation| {
+    let others =
+        BTreeSet::from_iter(others.iter().flat_map(|resource| resource.reservations.iter()));
+    some.iter()
+        .flat_map(|resource| resource.reservations.iter())
+        .filter(|level| !others.contains(level))
+        .map(|level| {
             (level.role.to_string(), level.principal.as_deref().unwrap_or_default().to_owned())
-        };
-        stacks.map(level).collect()
-    };
-    levels(some).difference(&levels(others)).cloned().collect()
+        })
+        .collect()
 }

@@ -281,3 +281,22 @@ fn measures_a_task_group_before_authorizing_its_tasks() {
     cluster.accept(stream, &id, &[&offer], vec![operation]);
     assert_eq!(cluster.take_statuses(stream)[0].reason(), Reason::TaskGroupInvalid);
 }
+
+#[test]
+fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
+    let labelled = |by: &str, key: &str| {
+        let reservation = mezzo_types::Reservation {
+            role: "web".into(),
+            kind: mezzo_types::ReservationKind::Dynamic,
+            principal: Some(by.into()),
+            labels: mezzo_types::Labels::new([(key.to_owned(), None)]),
+        };
+        Resources::parse("cpus:1", "*").expect("resources").push_reservation(&reservation)
+    };
+    for (by, is_allowed) in [("ann", true), ("bob", false)] {
+        let (source, resources) = (labelled(by, "old"), labelled(by, "new"));
+        let operation = ResourceOperation::Reserve { source, resources };
+        let checked = may_operate(&acls(), Some("ann"), &operation, &Resources::default());
+        assert_eq!(checked.is_ok(), is_allowed, "{by}");
+    }
+}
