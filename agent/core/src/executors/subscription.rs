@@ -30,6 +30,8 @@ impl Core {
             self.executors.update(key, Executor::subscribe);
             self.persist_executor(key, Vec::new());
         }
+        // Executors expect SUBSCRIBED as the first event, so it must precede the acknowledgements of replayed updates.
+        self.send_subscribed(key);
         if !self.replay_updates(now, key, subscribe.unacknowledged_updates) {
             let reason = "the executor must subscribe again with its remaining updates";
             self.executors.update(key, |executor| executor.close_stream(reason, &mut self.output));
@@ -45,7 +47,7 @@ impl Core {
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
             return self.shut_down_executor(now, key);
         }
-        self.send_subscribed(key);
+        self.publish_executor(key);
         self.deliver_tasks(key);
         // Earlier KILL events may have been lost with the previous stream.
         for task in self.executors.task_keys(key) {
@@ -66,7 +68,6 @@ impl Core {
             container_id: Some(executor.container().to_proto()),
         };
         self.send_event(key, event::Type::Subscribed, |event| event.subscribed = Some(subscribed));
-        self.publish_executor(key);
     }
 
     /// Returns the tasks that can no longer be delivered to the executor:

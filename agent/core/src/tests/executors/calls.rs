@@ -202,6 +202,8 @@ fn limits_updates_acknowledged_per_subscribe() {
         let updates = vec![status("unknown", TaskState::TaskRunning, 1); count];
         world.executor_call(Some(ExecutorStreamId(stream)), subscribe_call(&["t"], updates));
         let lines = executor_lines(&mut world);
+        let first = lines.iter().find(|line| line.starts_with("event"));
+        assert_eq!(first, Some(&format!("event {stream} SUBSCRIBED")));
         let acknowledged = lines.iter().filter(|line| line.contains("ACKNOWLEDGED")).count();
         let closed = format!("close executor {stream}:");
         (acknowledged, lines.iter().any(|line| line.starts_with(&closed)))

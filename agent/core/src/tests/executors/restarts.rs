@@ -31,9 +31,9 @@ fn executor_survives_agent_restart() {
         executor_lines(&mut world),
         [
             "answer 9 Subscribed",
+            "event 1 SUBSCRIBED",
             "event 1 ACKNOWLEDGED t 1",
             "event 1 ACKNOWLEDGED t 3",
-            "event 1 SUBSCRIBED",
         ]
     );
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
