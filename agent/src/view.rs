@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use history::History;
 pub(crate) use overview::{Executor, Overview, WaitingTask};
+pub(crate) use visibility::Viewer;
 
 use crate::meter::Metered;
 

@@ -22,6 +22,7 @@ use super::encoding::Refusal;
 use super::files::{CHUNK_BYTES, Files, open_run};
 use super::mime;
 use super::source::Source;
+use super::statistics::off_the_loop;
 use super::virtual_path::{Named, SandboxPath};
 
 /// Limits concurrent directory listings, which may have thousands of entries.
@@ -256,15 +257,14 @@ async fn download(
 /// Maps the virtual paths of known tasks to their sandbox directories.
 async fn debug(files: &Files, query: Option<&str>) -> Result<Response, Refusal> {
     let files = files.clone();
-    let paths = tokio::task::spawn_blocking(move || {
+    let paths = off_the_loop(move || {
         let path = |virtual_path: String| {
             let real = files.place(&virtual_path)?.sandbox;
             Some((virtual_path, Value::String(real.display().to_string())))
         };
         files.virtual_paths().into_iter().filter_map(path).collect::<serde_json::Map<_, _>>()
     });
-    let paths = paths.await.map_err(|error| Refused::from(io::Error::other(error)))?;
-    answer(query, &Value::Object(paths))
+    answer(query, &Value::Object(paths.await?))
 }
 
 /// Responds with JSON, or with JSONP if the query has `jsonp=name`.

@@ -21,6 +21,7 @@ use prost::Message;
 
 use super::encoding::{Encoding, Refusal};
 use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, images, statistics};
+use crate::view::Viewer;
 
 /// Returns the body of `/version`: the Mesos API version and Mezzo's own version.
 pub(super) fn version_json() -> String {
@@ -45,13 +46,14 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     }
     let accepted = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
-    let response = invoke(&context, &caller, &call).await?;
-    if response == OperatorResponse::default() {
+    let encode = move |response: OperatorResponse| {
+        (response != OperatorResponse::default()).then(|| match accepted {
+            Encoding::Json => json::to_vec(&response),
+            Encoding::Protobuf => response.encode_to_vec(),
+        })
+    };
+    let Some(body) = invoke(&context, &caller, &call, encode).await? else {
         return Ok(StatusCode::OK.into_response());
-    }
-    let body = match accepted {
-        Encoding::Json => json::to_vec(&response),
-        Encoding::Protobuf => response.encode_to_vec(),
     };
     let body = answer_body(body.into(), &context.budget).map_err(|busy| Refusal {
         code: StatusCode::SERVICE_UNAVAILABLE,
@@ -60,14 +62,51 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
 }
 
-/// Carries out a call.
-pub(super) async fn invoke(
+/// Carries out a call, and passes the response to `write`. If the response grows with the number of tasks or operations,
+/// the call and `write` run on a blocking thread, with limited concurrency.
+pub(super) async fn invoke<T: Send + 'static>(
+    context: &Context,
+    caller: &Caller,
+    call: &Call,
+    write: impl FnOnce(OperatorResponse) -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let kind = call.r#type();
+    let fill: fn(&Viewer<'_>, &mut OperatorResponse) = match kind {
+        Type::GetTasks => |view, response| response.get_tasks = Some(view.tasks()),
+        Type::GetExecutors => |view, response| response.get_executors = Some(view.executors()),
+        Type::GetFrameworks => |view, response| response.get_frameworks = Some(view.frameworks()),
+        Type::GetOperations => |view, response| {
+            response.get_operations = Some(GetOperations { operations: view.operations() });
+        },
+        Type::GetState => |view, response| {
+            response.get_state = Some(GetState {
+                get_tasks: Some(view.tasks()),
+                get_executors: Some(view.executors()),
+                get_frameworks: Some(view.frameworks()),
+            });
+        },
+        _ => return invoke_other(context, caller, call).await.map(write),
+    };
+    let (view, caller) = (context.view.clone(), caller.clone());
+    let list = move || {
+        let mut response = OperatorResponse { r#type: response_type(kind), ..Default::default() };
+        fill(&view.seen_by(&caller), &mut response);
+        write(response)
+    };
+    statistics::off_the_loop(list).await
+}
+
+fn response_type(kind: Type) -> Option<i32> {
+    response::Type::from_str_name(kind.as_str_name()).map(|kind| kind as i32)
+}
+
+/// Carries out a call that does not copy the lists of the view.
+async fn invoke_other(
     context: &Context,
     caller: &Caller,
     call: &Call,
 ) -> Result<OperatorResponse, Refusal> {
     let kind = call.r#type();
-    let view = context.view.seen_by(caller);
     let mut response = OperatorResponse::default();
     match kind {
         Type::GetHealth => {
@@ -89,9 +128,6 @@ pub(super) async fn invoke(
             let metrics = context.metrics.snapshot().into_iter().map(metric).collect();
             response.get_metrics = Some(GetMetrics { metrics });
         }
-        Type::GetTasks => response.get_tasks = Some(view.tasks()),
-        Type::GetExecutors => response.get_executors = Some(view.executors()),
-        Type::GetFrameworks => response.get_frameworks = Some(view.frameworks()),
         Type::GetContainers => {
             response.get_containers = Some(statistics::containers(context, caller).await?);
         }
@@ -106,17 +142,10 @@ pub(super) async fn invoke(
             let (size, data) = piece.await?;
             response.read_file = Some(ReadFile { size, data });
         }
-        Type::GetState => {
-            response.get_state = Some(GetState {
-                get_tasks: Some(view.tasks()),
-                get_executors: Some(view.executors()),
-                get_frameworks: Some(view.frameworks()),
-            });
-        }
         Type::GetAgent => {
             let (drain_config, since) = context.view.drain().unzip();
             response.get_agent = Some(GetAgent {
-                agent_info: view.agent(),
+                agent_info: context.view.seen_by(caller).agent(),
                 drain_config,
                 estimated_drain_start_time: since.map(|nanoseconds| v1::TimeInfo { nanoseconds }),
             });
@@ -136,10 +165,6 @@ pub(super) async fn invoke(
             images::prune(&context.images, caller, excluded.unwrap_or_default()).await?;
             return Ok(response);
         }
-        Type::GetOperations => {
-            let operations = view.operations();
-            response.get_operations = Some(GetOperations { operations });
-        }
         Type::GetResourceProviders => {
             caller.check(Action::ViewResourceProviders, None)?;
             response.get_resource_providers = Some(GetResourceProviders::default());
@@ -149,7 +174,7 @@ pub(super) async fn invoke(
             return Err(refusal.unwrap_or_else(|| expected("type")));
         }
     }
-    response.r#type = response::Type::from_str_name(kind.as_str_name()).map(|kind| kind as i32);
+    response.r#type = response_type(kind);
     Ok(response)
 }
 
@@ -221,4 +246,32 @@ fn expected(part: &str) -> Refusal {
 
 fn unimplemented(message: String) -> Refusal {
     Refusal { code: StatusCode::NOT_IMPLEMENTED, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+    use crate::view::View;
+
+    /// The attack: a principal without permissions occupies all threads of the runtime with copies of all tasks.
+    #[tokio::test]
+    async fn builds_lists_on_blocking_threads() {
+        let (context, caller) =
+            (Context::idle(View::default()), Caller::new(None, Default::default()));
+        for kind in [
+            Type::GetState,
+            Type::GetTasks,
+            Type::GetExecutors,
+            Type::GetFrameworks,
+            Type::GetOperations,
+        ] {
+            let call = Call { r#type: Some(kind as i32), ..Call::default() };
+            let write = |response: OperatorResponse| (response.r#type(), thread::current().id());
+            let (answered, thread) = invoke(&context, &caller, &call, write).await.unwrap();
+            assert_eq!(answered.as_str_name(), kind.as_str_name());
+            assert_ne!(thread, thread::current().id(), "{kind:?}");
+        }
+    }
 }

@@ -35,7 +35,7 @@ type Chunks = Pin<Box<dyn Stream<Item = Result<FileChunk, Status>> + Send>>;
 impl Operator for Api {
     async fn invoke(&self, request: Request<Call>) -> Result<Response<OperatorResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        invoke(&self.context, &caller, request.get_ref()).await.map(Response::new).map_err(refused)
+        invoke(&self.context, &caller, request.get_ref(), Response::new).await.map_err(refused)
     }
 
     type ReadFileStream = Chunks;

@@ -17,7 +17,7 @@ use super::browse::answer_text;
 use super::encoding::Refusal;
 use crate::meter::{Metered, Reading, Readings};
 
-/// Limits concurrent requests that measure all tasks or look up their sandboxes.
+/// Limits concurrent requests that list or measure all tasks, or look up their sandboxes.
 static OVERVIEWS: HeavyWork = HeavyWork::new();
 
 /// Runs slow work on a blocking thread, with limited concurrency.
@@ -26,8 +26,7 @@ pub(super) async fn off_the_loop<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     OVERVIEWS.run(work).await.map_err(|_| Refusal {
         code: StatusCode::INTERNAL_SERVER_ERROR,
-        message: "the agent could not measure the resource usage of its tasks; see the agent's log"
-            .to_owned(),
+        message: "the agent could not build the response; see the agent's log".to_owned(),
     })
 }
 
