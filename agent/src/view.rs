@@ -91,6 +91,10 @@ struct Entry {
     stage: watch::Sender<TaskStage>,
 }
 
+/// Several frameworks have a task with the requested id.
+#[derive(Debug)]
+pub(crate) struct Ambiguous;
+
 /// A task's location, for reading its files.
 #[derive(Clone, Debug)]
 pub(crate) struct Located {
@@ -213,12 +217,12 @@ impl View {
     /// Finds the latest run of a task. Without `framework`, the task id must be unique.
     ///
     /// # Errors
-    /// If several frameworks have a task with this id, returns the ids of those frameworks.
+    /// Several frameworks have a task with this id.
     pub(crate) fn locate(
         &self,
         framework: Option<&FrameworkId>,
         task: &TaskId,
-    ) -> Result<Option<Located>, Vec<FrameworkId>> {
+    ) -> Result<Option<Located>, Ambiguous> {
         let state = self.read();
         let matches = |entry: &&Entry| {
             entry.task.task_id == *task
@@ -233,9 +237,7 @@ impl View {
         let Some(first) = found.first() else { return Ok(None) };
         let owner = &first.task.framework_id;
         if found.iter().any(|entry| entry.task.framework_id != *owner) {
-            let owners = found.iter().map(|entry| entry.task.framework_id.clone());
-            let owners: std::collections::BTreeSet<FrameworkId> = owners.collect();
-            return Err(owners.into_iter().collect());
+            return Err(Ambiguous);
         }
         Ok(Some(Located {
             framework: owner.clone(),
@@ -649,8 +651,7 @@ mod tests {
         let view = View::default();
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         put(&view, "g", TaskStage::Running, v1::TaskState::TaskRunning);
-        let owners = view.locate(None, &"t".into()).unwrap_err();
-        assert_eq!(owners, [FrameworkId::from("f"), FrameworkId::from("g")]);
+        assert!(view.locate(None, &"t".into()).is_err());
         let found = view.locate(Some(&"g".into()), &"t".into()).unwrap().unwrap();
         assert_eq!(found.container, Some("c-g".into()));
         assert!(view.locate(None, &"u".into()).unwrap().is_none());

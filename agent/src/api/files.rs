@@ -40,8 +40,9 @@ pub(crate) enum FileError {
     Incomplete(&'static str),
     #[error("path '{path}' must be relative to the sandbox, without '..'")]
     Path { path: String },
-    #[error("several frameworks ({owners}) have a task '{task}': set framework_id to one of them")]
-    Ambiguous { task: TaskId, owners: String },
+    /// The message does not name the frameworks, because the caller has not been authorized yet.
+    #[error("several frameworks have a task '{task}': set framework_id")]
+    Ambiguous { task: TaskId },
     #[error("task '{task}' is not known to this agent")]
     NoTask { task: TaskId },
     #[error("task '{task}' has no sandbox: its container was never created")]
@@ -102,7 +103,8 @@ impl Files {
         if !is_beneath(&request.path) {
             return Err(FileError::Path { path: request.path });
         }
-        let located = self.locate(framework.as_ref(), &task)?;
+        let located = self.view.locate(framework.as_ref(), &task);
+        let located = located.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let (directory, stage) = match located {
             Some(mut located) => {
                 self.view.check_sandbox(caller, &located.framework, &located.executor)?;
@@ -160,17 +162,6 @@ impl Files {
             followed,
             is_over: false,
             _place: place,
-        })
-    }
-
-    fn locate(
-        &self,
-        framework: Option<&FrameworkId>,
-        task: &TaskId,
-    ) -> Result<Option<Located>, FileError> {
-        self.view.locate(framework, task).map_err(|owners| {
-            let owners: Vec<String> = owners.iter().map(|id| format!("'{id}'")).collect();
-            FileError::Ambiguous { task: task.clone(), owners: owners.join(", ") }
         })
     }
 
@@ -344,8 +335,12 @@ mod tests {
         }
 
         fn put(&self, stage: TaskStage) {
+            self.put_of("f", stage);
+        }
+
+        fn put_of(&self, framework: &str, stage: TaskStage) {
             self.view.apply(ViewChange::Task(Box::new(TaskView {
-                framework_id: "f".into(),
+                framework_id: framework.into(),
                 task_id: "t".into(),
                 executor_id: None,
                 info: Arc::default(),
@@ -474,5 +469,15 @@ mod tests {
         }
         let error = fixture.read(request("none")).await.unwrap_err();
         assert_eq!(error.to_string(), "there is no file 'none' in the sandbox of task 't'");
+    }
+
+    #[tokio::test]
+    async fn ambiguous_task_id_does_not_reveal_frameworks() {
+        let fixture = Fixture::new();
+        fixture.put_of("secret-1", TaskStage::Running);
+        fixture.put_of("secret-2", TaskStage::Running);
+        let request = ReadFileRequest { framework_id: None, ..request("stdout") };
+        let error = fixture.read(request).await.unwrap_err();
+        assert_eq!(error.to_string(), "several frameworks have a task 't': set framework_id");
     }
 }
