@@ -23,7 +23,7 @@ use super::files::{CHUNK_BYTES, Files, open_run};
 use super::mime;
 use super::source::Source;
 use super::statistics::off_the_loop;
-use super::virtual_path::{Named, SandboxPath};
+use super::virtual_path::SandboxPath;
 
 /// Limits concurrent directory listings, which may have thousands of entries.
 static LISTS: HeavyWork = HeavyWork::new();
@@ -60,10 +60,9 @@ impl Files {
                 path.len()
             )));
         }
-        self.check(caller, path)?;
-        let (files, path) = (self.clone(), path.to_owned());
-        let list = move || {
-            let place = files.place(&path).ok_or(Refused::Missing)?;
+        let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
+        let list = move || -> Result<T, Refusal> {
+            let place = files.authorized_place(&caller, &path)?.ok_or(Refused::Missing)?;
             let entries = list_beneath(open_run(&place.sandbox)?, &place.path)?;
             let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
@@ -105,29 +104,18 @@ impl Files {
         path: &str,
         work: impl FnOnce(SandboxPath, Files) -> Result<T, Refused> + Send + 'static,
     ) -> Result<T, Refusal> {
-        self.check(caller, path)?;
-        let (files, path) = (self.clone(), path.to_owned());
-        let done = tokio::task::spawn_blocking(move || {
-            let place = files.place(&path).ok_or(Refused::Missing)?;
-            work(place, files)
+        let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
+        let done = tokio::task::spawn_blocking(move || -> Result<T, Refusal> {
+            let place = files.authorized_place(&caller, &path)?.ok_or(Refused::Missing)?;
+            Ok(work(place, files)?)
         });
         finished(done.await)
     }
-
-    /// Authorizes access to a sandbox. Runs before the lookup, so it does not reveal whether the sandbox exists.
-    fn check(&self, caller: &Caller, path: &str) -> Result<(), Refusal> {
-        match self.named(path) {
-            Some(Named { framework, executor, .. }) => {
-                Ok(self.view.check_sandbox(caller, &framework, &executor)?)
-            }
-            None => Ok(()),
-        }
-    }
 }
 
-/// Unwraps the result of a blocking task, and converts its errors to an HTTP refusal.
-fn finished<T>(done: Result<Result<T, Refused>, JoinError>) -> Result<T, Refusal> {
-    done.unwrap_or_else(|error| Err(io::Error::other(error).into())).map_err(Refusal::from)
+/// Unwraps the result of a blocking task, and converts a panic to an HTTP refusal.
+fn finished<T>(done: Result<Result<T, Refusal>, JoinError>) -> Result<T, Refusal> {
+    done.map_err(|error| Refused::from(io::Error::other(error)))?
 }
 
 /// Answers `/files/…`.

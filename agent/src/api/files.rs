@@ -107,7 +107,13 @@ impl Files {
         let located = located.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let (directory, stage) = match located {
             Some(mut located) => {
-                self.view.check_sandbox(caller, &located.framework, &located.executor)?;
+                let container = located.container.as_ref();
+                self.view.check_sandbox(
+                    caller,
+                    &located.framework,
+                    &located.executor,
+                    container,
+                )?;
                 if request.follow {
                     // Wait until the sandbox has been created.
                     located.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
@@ -117,8 +123,7 @@ impl Files {
             None => {
                 let framework = framework.ok_or(FileError::NoTask { task: task.clone() })?;
                 let executor = task.as_str().into();
-                self.view.check_sandbox(caller, &framework, &executor)?;
-                let latest = self.find_run(&framework, &executor, None);
+                let latest = self.find_authorized_run(caller, &framework, &executor, None)?;
                 (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
             }
         };
@@ -170,6 +175,23 @@ impl Files {
         let container = located.container.clone().ok_or_else(no_sandbox)?;
         let executor = &located.executor;
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
+    }
+
+    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access the run that was found. The caller is
+    /// also checked if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
+    pub(super) fn find_authorized_run(
+        &self,
+        caller: &Caller,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: Option<ContainerId>,
+    ) -> Result<Option<PathBuf>, Denied> {
+        let sandbox = self.find_run(framework, executor, container.clone());
+        // A sandbox directory is named after its container.
+        let name = sandbox.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());
+        let container = name.map(ContainerId::from).or(container);
+        self.view.check_sandbox(caller, framework, executor, container.as_ref())?;
+        Ok(sandbox)
     }
 
     /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
@@ -479,5 +501,40 @@ mod tests {
         let request = ReadFileRequest { framework_id: None, ..request("stdout") };
         let error = fixture.read(request).await.unwrap_err();
         assert_eq!(error.to_string(), "several frameworks have a task 't': set framework_id");
+    }
+
+    /// The attack: a user reuses the id of a task that ran as root, and then reads the earlier sandbox.
+    #[tokio::test]
+    async fn authorizes_each_run_by_its_own_user() {
+        let fixture = Fixture::new();
+        let run_as = |user: &str, container: &str| {
+            let command = v1::CommandInfo { user: Some(user.into()), ..Default::default() };
+            fixture.view.apply(ViewChange::TaskGone("f".into(), "t".into()));
+            fixture.view.apply(ViewChange::Task(Box::new(TaskView {
+                framework_id: "f".into(),
+                task_id: "t".into(),
+                executor_id: None,
+                info: Arc::new(v1::TaskInfo { command: Some(command), ..Default::default() }),
+                container: Some(container.into()),
+                pid: None,
+                stage: TaskStage::Running,
+                waiting: false,
+                status: None,
+            })));
+        };
+        run_as("root", "c");
+        run_as("ann", "d");
+        std::fs::create_dir(fixture.sandbox().with_file_name("d")).unwrap();
+        // The link still points to the earlier run, as it does while the new run is being launched.
+        symlink("c", fixture.sandbox().with_file_name("latest")).unwrap();
+        let acls = r#"{"permissive": false, "access_sandboxes":
+            [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}}]}"#;
+        let principal = mezzo_access::Principal("ann".into());
+        let ann = Caller::new(Some(principal), Arc::new(acls.parse().unwrap()));
+        for (run, code) in [("c", Some(403)), ("latest", Some(403)), ("d", None)] {
+            let path = format!("/frameworks/f/executors/t/runs/{run}");
+            let listed = fixture.files.list(&ann, &path, |infos| infos).await;
+            assert_eq!(listed.err().map(|refusal| refusal.code.as_u16()), code, "{run}");
+        }
     }
 }

@@ -3,6 +3,8 @@
 
 use std::path::PathBuf;
 
+use mezzo_access::Caller;
+use mezzo_authorization::Denied;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId};
 
 use super::files::Files;
@@ -16,9 +18,9 @@ pub(super) struct SandboxPath {
 }
 
 /// A parsed sandbox path. The sandbox need not exist.
-pub(super) struct Named<'a> {
-    pub(super) framework: FrameworkId,
-    pub(super) executor: ExecutorId,
+struct Named<'a> {
+    framework: FrameworkId,
+    executor: ExecutorId,
     /// `None` selects the latest run.
     container: Option<ContainerId>,
     path: &'a str,
@@ -43,7 +45,20 @@ impl Files {
         Some(SandboxPath { sandbox, path: path.to_owned() })
     }
 
-    pub(super) fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {
+    /// Resolves a path like [`Self::place`], and checks that the caller may access the sandbox.
+    pub(super) fn authorized_place(
+        &self,
+        caller: &Caller,
+        path: &str,
+    ) -> Result<Option<SandboxPath>, Denied> {
+        let Some(Named { framework, executor, container, path }) = self.named(path) else {
+            return Ok(None);
+        };
+        let sandbox = self.find_authorized_run(caller, &framework, &executor, container)?;
+        Ok(sandbox.map(|sandbox| SandboxPath { sandbox, path: path.to_owned() }))
+    }
+
+    fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {
         let below = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
             // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore the agent id in it,
             // because the container id is enough to identify the sandbox.

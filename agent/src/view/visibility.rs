@@ -6,7 +6,9 @@ use mezzo_access::{Audited, Caller};
 use mezzo_authorization::{Action, Denied};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
-use mezzo_types::{ExecutorId, FrameworkId, Resource, ResourceOperation, Resources, user_of};
+use mezzo_types::{
+    ContainerId, ExecutorId, FrameworkId, Resource, ResourceOperation, Resources, user_of,
+};
 
 use super::{Overview, State, View};
 use crate::meter::Metered;
@@ -39,15 +41,17 @@ impl View {
         Viewer { caller, view: self, users }
     }
 
-    /// Checks that the caller may access the sandbox of an executor or command task.
+    /// Checks that the caller may access the sandbox of an executor or command task. Runs with the same executor id can
+    /// have different users, so `container` selects the run. Pass `None` only if no sandbox will be read.
     pub(crate) fn check_sandbox(
         &self,
         caller: &Caller,
         framework: &FrameworkId,
         executor: &ExecutorId,
+        container: Option<&ContainerId>,
     ) -> Result<(), Denied> {
         // `user` is `None` if the executor has ended and was evicted from the history of completed executors.
-        let user = self.read().user_of(framework, executor);
+        let user = self.read().user_of(framework, executor, container);
         caller.check(Action::AccessSandboxes, user.as_deref()).inspect_err(|denied| {
             let order = format!("READ sandbox of '{executor}' of framework {framework}");
             Audited::new(caller, order).ended(&Err::<(), _>(denied));
@@ -56,21 +60,34 @@ impl View {
 }
 
 impl State {
-    /// Returns the user that an executor runs or ran as.
-    fn user_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Option<String> {
+    /// Returns the user that an executor runs or ran as in `container`, or else in any of its containers.
+    fn user_of(
+        &self,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: Option<&ContainerId>,
+    ) -> Option<String> {
+        let is_wanted = |own: Option<&ContainerId>| container.is_none() || container == own;
         // Search the newest entries first, because an executor id can be reused.
         let executors = self.executors.values().chain(self.completed_executors.iter().rev());
-        let mut executors = executors.filter(|one| one.framework_id == *framework);
+        let mut executors = executors
+            .filter(|one| one.framework_id == *framework && is_wanted(Some(&one.container)));
         let tasks = self.tasks.values().chain(self.completed.iter().rev());
-        let mut tasks = tasks.filter(|one| one.task.framework_id == *framework);
-        let own = match executors.find(|one| one.executor_id == *executor) {
-            Some(found) => {
-                let command = found.info.command.as_ref();
-                command.and_then(|command| command.user.as_deref())
+        let mut tasks = tasks.filter(|one| {
+            one.task.framework_id == *framework && is_wanted(one.task.container.as_ref())
+        });
+        let command = match executors.find(|one| one.executor_id == *executor) {
+            Some(found) => found.info.command.as_ref(),
+            None => {
+                let task = &tasks.find(|entry| entry.executor_id() == *executor)?.task;
+                match task.executor_id {
+                    // The sandbox belongs to the executor's user, whatever user the task names.
+                    Some(_) => task.info.executor.as_ref()?.command.as_ref(),
+                    None => task.info.command.as_ref(),
+                }
             }
-            None => user_of(&tasks.find(|entry| entry.executor_id() == *executor)?.task.info),
         };
-        let own = own.map(str::to_owned);
+        let own = command.and_then(|command| command.user.clone());
         let completed = || {
             let mut completed = self.completed_frameworks.iter();
             let id = |info: &v1::FrameworkInfo| info.id.as_ref().map(FrameworkId::from);
@@ -289,7 +306,9 @@ mod tests {
     fn authorizes_sandbox_access_by_task_user() {
         let view = view();
         let has = |principal: &str, framework: &str, id: &str| {
-            view.check_sandbox(&caller(principal), &framework.into(), &id.into()).is_ok()
+            let container = ContainerId::from(format!("c-{id}").as_str());
+            view.check_sandbox(&caller(principal), &framework.into(), &id.into(), Some(&container))
+                .is_ok()
         };
         assert!(has("ann", "ann", "task-ann"));
         for (framework, id) in [("ann", "task-root"), ("bob", "task-bob"), ("ann", "forgotten")] {
