@@ -1,8 +1,8 @@
 //! Connects executors to the event loop: a handle for the API, and the event loop's side of the event streams.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use mezzo_agent_core::{
     ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, REPLAYED_UPDATES_MAX,
@@ -11,7 +11,7 @@ use mezzo_agent_core::{
 use mezzo_proto::v1::executor::{Call, call};
 use mezzo_proto::{MAX_DECODED_BYTES, memory_of};
 use mezzo_types::{ContainerId, FrameworkId};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 
@@ -25,6 +25,9 @@ const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
+/// Number of slots that one framework has in that queue. A call takes one slot, and each update in a SUBSCRIBE takes
+/// another. The framework's further calls wait outside the queue, so the calls of other frameworks can pass them.
+const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the largest call.
 const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
 /// Estimated memory of the records and events that a call, or an update in a SUBSCRIBE, can cause.
@@ -47,6 +50,8 @@ pub(crate) enum ExecutorMessage {
         answer: oneshot::Sender<Answer>,
         /// The new event stream, for SUBSCRIBE only.
         stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+        /// The call's share of its framework's [`FRAMEWORK_SLOTS`].
+        _slots: OwnedSemaphorePermit,
     },
     /// The executor's connection for this event stream closed.
     Gone(ExecutorStreamId),
@@ -69,6 +74,8 @@ pub(crate) struct ExecutorHandle {
     inbox: mpsc::Sender<ExecutorMessage>,
     next_stream: Arc<AtomicU64>,
     memory: WaitingMemory,
+    /// The free queue slots of each framework that has made calls recently.
+    slots: Arc<Mutex<BTreeMap<FrameworkId, Arc<Semaphore>>>>,
 }
 
 impl ExecutorHandle {
@@ -76,7 +83,8 @@ impl ExecutorHandle {
     pub(crate) fn new() -> (Self, mpsc::Receiver<ExecutorMessage>) {
         let (inbox, messages) = mpsc::channel(CALLS_MAX);
         let memory = WaitingMemory::new(CALL_BYTES_MAX, MAX_DECODED_BYTES);
-        (ExecutorHandle { inbox, next_stream: Arc::new(AtomicU64::new(1)), memory }, messages)
+        let next_stream = Arc::new(AtomicU64::new(1));
+        (ExecutorHandle { inbox, next_stream, memory, slots: Arc::default() }, messages)
     }
 
     /// Carries out a call other than SUBSCRIBE.
@@ -117,10 +125,24 @@ impl ExecutorHandle {
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(Unavailable::Busy)?;
+        let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
+        let slots = self.slots_of(framework).acquire_many_owned(count).await;
+        let slots = slots.map_err(|_| Unavailable::ShuttingDown)?;
         let (answer, receiver) = oneshot::channel();
-        let message = ExecutorMessage::Call { call, bytes, container, answer, stream };
+        let message =
+            ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };
         self.inbox.send(message).await.map_err(|_| Unavailable::ShuttingDown)?;
         Ok(receiver)
+    }
+
+    fn slots_of(&self, framework: FrameworkId) -> Arc<Semaphore> {
+        let mut all = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        if !all.contains_key(&framework) {
+            // Drop unused semaphores before adding another.
+            all.retain(|_, slots| Arc::strong_count(slots) > 1);
+        }
+        let slots = all.entry(framework);
+        Arc::clone(slots.or_insert_with(|| Arc::new(Semaphore::new(FRAMEWORK_SLOTS))))
     }
 }
 
@@ -185,7 +207,7 @@ impl Executors {
                 self.streams.remove(&stream);
                 Input::ExecutorGone { stream }
             }
-            ExecutorMessage::Call { call, bytes, container, answer, stream } => {
+            ExecutorMessage::Call { call, bytes, container, answer, stream, .. } => {
                 let call = call.take();
                 self.unanswered_bytes += bytes;
                 self.last_request += 1;
@@ -306,6 +328,29 @@ mod tests {
         assert!(!executors.has_room());
         executors.answer(RequestId(1), Ok(ExecutorAnswer::Accepted));
         assert!(executors.has_room());
+    }
+
+    /// The attack: an executor floods a restarted agent with calls, so that other executors resubscribe too late.
+    #[tokio::test]
+    async fn calls_of_one_framework_do_not_fill_the_queue() {
+        use futures::FutureExt;
+
+        let (handle, mut messages) = ExecutorHandle::new();
+        let is_queued = |framework: &str, updates: usize| {
+            let subscribe = call::Subscribe {
+                unacknowledged_updates: vec![call::Update::default(); updates],
+                ..call::Subscribe::default()
+            };
+            let framework_id = mezzo_proto::v1::FrameworkId { value: framework.to_owned() };
+            let call = Call { framework_id, subscribe: Some(subscribe), ..Call::default() };
+            tokio::task::unconstrained(handle.queue(call, None, None)).now_or_never().is_some()
+        };
+        assert!(is_queued("large", 1000));
+        assert!(!is_queued("large", 0));
+        assert_eq!((0..CALLS_MAX).take_while(|_| is_queued("small", 0)).count(), FRAMEWORK_SLOTS);
+        assert!(is_queued("other", 0));
+        Executors::new().take(messages.try_recv().unwrap());
+        assert!(is_queued("large", 0), "the event loop has taken the earlier call");
     }
 
     #[tokio::test]
