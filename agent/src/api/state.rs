@@ -8,7 +8,7 @@ use mezzo_authorization::Action;
 use mezzo_legacy_json::{self as legacy, Object};
 use mezzo_proto::json;
 use mezzo_proto::v1;
-use mezzo_proto::v1::agent::response::{GetFrameworks, GetTasks};
+use mezzo_proto::v1::agent::response::GetFrameworks;
 use mezzo_types::Resources;
 
 use super::browse::answer_text;
@@ -25,6 +25,56 @@ struct Shown<'a> {
     /// Container id and sandbox path of each executor's newest run.
     runs: HashMap<Key, (String, String)>,
     flags: &'a [v1::Flag],
+}
+
+/// The tasks that are listed under one executor.
+#[derive(Default)]
+struct Tasks<'a> {
+    launched: Vec<&'a v1::Task>,
+    queued: Vec<&'a v1::Task>,
+    waiting: Vec<&'a WaitingTask>,
+    ended: Vec<&'a v1::Task>,
+}
+
+/// The executors of one framework, with their tasks.
+#[derive(Default)]
+struct Executors<'a> {
+    running: Vec<(&'a Executor, Tasks<'a>)>,
+    completed: Vec<(&'a Executor, Tasks<'a>)>,
+}
+
+/// Groups the executors and their tasks by framework id. If an executor id was reused, only its first entry gets the tasks.
+/// Otherwise a thousand runs would each repeat the tasks of all thousand runs.
+fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
+    fn key(task: &v1::Task) -> (&str, &str) {
+        let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());
+        (task.framework_id.value.as_str(), executor)
+    }
+    let mut tasks: HashMap<(&str, &str), Tasks<'_>> = HashMap::new();
+    for task in &seen.tasks.launched_tasks {
+        tasks.entry(key(task)).or_default().launched.push(task);
+    }
+    for task in &seen.tasks.queued_tasks {
+        tasks.entry(key(task)).or_default().queued.push(task);
+    }
+    for task in &seen.waiting {
+        let owner = (task.framework.as_str(), task.executor.as_str());
+        tasks.entry(owner).or_default().waiting.push(task);
+    }
+    for task in seen.tasks.completed_tasks.iter().chain(&seen.tasks.terminated_tasks) {
+        tasks.entry(key(task)).or_default().ended.push(task);
+    }
+    let mut frameworks: HashMap<&str, Executors<'_>> = HashMap::new();
+    for (executors, is_running) in [(&seen.executors, true), (&seen.completed_executors, false)] {
+        for executor in executors {
+            let Some(framework) = &executor.info.framework_id else { continue };
+            let owner = (framework.value.as_str(), executor.info.executor_id.value.as_str());
+            let all = frameworks.entry(owner.0).or_default();
+            let list = if is_running { &mut all.running } else { &mut all.completed };
+            list.push((executor, tasks.remove(&owner).unwrap_or_default()));
+        }
+    }
+    frameworks
 }
 
 /// Answers `GET /state`.
@@ -96,16 +146,24 @@ fn write(out: &mut Vec<u8>, context: &Context, shown: &Shown<'_>) {
             object.text(&flag.name, flag.value.as_deref().unwrap_or_default());
         }
     });
+    let executors = by_framework(&shown.seen);
     let GetFrameworks { frameworks, completed_frameworks } = &shown.seen.frameworks;
     for (name, list) in [("frameworks", frameworks), ("completed_frameworks", completed_frameworks)]
     {
-        object.list(name, list, |out, framework| shown.framework(out, &framework.framework_info));
+        object.list(name, list, |out, framework| {
+            shown.framework(out, &framework.framework_info, &executors);
+        });
     }
     object.end();
 }
 
 impl Shown<'_> {
-    fn framework(&self, out: &mut Vec<u8>, info: &v1::FrameworkInfo) {
+    fn framework(
+        &self,
+        out: &mut Vec<u8>,
+        info: &v1::FrameworkInfo,
+        executors: &HashMap<&str, Executors<'_>>,
+    ) {
         let id = info.id.as_ref().map_or("", |id| &id.value);
         let mut object = Object::begin(out);
         object.text("id", id);
@@ -123,33 +181,22 @@ impl Shown<'_> {
             #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
             object.text("role", info.role.as_deref().unwrap_or("*"));
         }
-        let Overview { executors, completed_executors, .. } = &self.seen;
-        for (name, list) in [("executors", executors), ("completed_executors", completed_executors)]
-        {
-            let own = list.iter().filter(|executor| {
-                executor.info.framework_id.as_ref().is_some_and(|of| of.value == id)
-            });
-            object.list(name, own, |out, executor| self.executor(out, id, executor));
+        let none = Executors::default();
+        let Executors { running, completed } = executors.get(id).unwrap_or(&none);
+        for (name, list) in [("executors", running), ("completed_executors", completed)] {
+            object
+                .list(name, list, |out, (executor, tasks)| self.executor(out, id, executor, tasks));
         }
         object.end();
     }
 
-    fn executor(&self, out: &mut Vec<u8>, framework: &str, executor: &Executor) {
+    fn executor(&self, out: &mut Vec<u8>, framework: &str, executor: &Executor, tasks: &Tasks<'_>) {
         let info = &executor.info;
         let id = &info.executor_id.value;
         let key = (framework.to_owned(), id.clone());
         let (container, directory) =
             self.runs.get(&key).map_or(("", ""), |run| (run.0.as_str(), run.1.as_str()));
-        let of_it = |task: &&v1::Task| {
-            task.framework_id.value == framework
-                && task.executor_id.as_ref().is_some_and(|of| of.value == *id)
-        };
-        let waits_for_it = |task: &&WaitingTask| {
-            task.framework.as_str() == framework && task.executor.as_str() == id
-        };
-        let GetTasks { launched_tasks, queued_tasks, terminated_tasks, completed_tasks, .. } =
-            &self.seen.tasks;
-        let living = launched_tasks.iter().chain(queued_tasks).filter(of_it);
+        let living = tasks.launched.iter().chain(&tasks.queued);
         let resources = living.map(|task| Resources::from_proto(&task.resources));
         let resources: Resources = resources.map(Result::unwrap_or_default).sum();
         let mut object = Object::begin(out);
@@ -175,11 +222,11 @@ impl Shown<'_> {
         if info.r#type.is_some() {
             object.text("type", info.r#type().as_str_name());
         }
-        object.list("tasks", launched_tasks.iter().filter(of_it), legacy::task);
-        let waiting = self.seen.waiting.iter().filter(waits_for_it);
-        object.list("queued_tasks", waiting, |out, task| legacy::task_info(out, &task.info, id));
-        let over = completed_tasks.iter().chain(terminated_tasks).filter(of_it);
-        object.list("completed_tasks", over, legacy::task);
+        object.list("tasks", tasks.launched.iter().copied(), legacy::task);
+        object.list("queued_tasks", &tasks.waiting, |out, task| {
+            legacy::task_info(out, &task.info, id)
+        });
+        object.list("completed_tasks", tasks.ended.iter().copied(), legacy::task);
         object.end();
     }
 }
@@ -325,5 +372,19 @@ mod tests {
         assert_eq!(state["master_hostname"], "master.example");
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(shown(&view).get("drain_config"), None);
+    }
+
+    /// The attack: a framework reuses the id of a large task, so that the response grows quadratically.
+    #[tokio::test]
+    async fn lists_each_run_of_reused_task_id_once() {
+        let view = view();
+        for _ in 0..10 {
+            put_task(&view, "t", None, 1.0, false);
+            view.apply(ViewChange::TaskGone("f".into(), "t".into()));
+        }
+        let state = shown(&view);
+        let executors = state["frameworks"][0]["completed_executors"].as_array().unwrap();
+        let count = |executor: &Value| executor["completed_tasks"].as_array().unwrap().len();
+        assert_eq!((executors.len(), executors.iter().map(count).sum::<usize>()), (10, 10));
     }
 }
