@@ -173,15 +173,22 @@ impl Descriptions {
         match self.frameworks.get(id) {
             None if bytes <= INLINE_BYTES_MAX => None,
             Some(stored) if Arc::ptr_eq(&stored.info, info) => Some(stored.summary.clone()),
-            _ => {
-                changes
-                    .push(DescriptionKey::Framework(id.clone()).put(info.encode_to_vec().into()));
-                let summary = summary::of_framework(info);
-                let stored = StoredFramework { info: info.clone(), summary: summary.clone() };
-                self.frameworks.insert(id.clone(), stored);
-                Some(summary)
-            }
+            _ => Some(self.store_framework_separately(id, info, changes)),
         }
+    }
+
+    /// Adds a separate record for a `FrameworkInfo` to `changes`, whatever its size. Returns the summary.
+    pub(crate) fn store_framework_separately(
+        &mut self,
+        id: &FrameworkId,
+        info: &Arc<v1::FrameworkInfo>,
+        changes: &mut Vec<Change>,
+    ) -> v1::FrameworkInfo {
+        changes.push(DescriptionKey::Framework(id.clone()).put(info.encode_to_vec().into()));
+        let summary = summary::of_framework(info);
+        let stored = StoredFramework { info: info.clone(), summary: summary.clone() };
+        self.frameworks.insert(id.clone(), stored);
+        summary
     }
 
     /// Like [`Self::store_framework`], for a task. If the task is `newly_queued` for its executor, its description

@@ -17,18 +17,16 @@ impl Core {
     /// Replaces the description of a known framework.
     pub(crate) fn update_framework(&mut self, info: v1::FrameworkInfo) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
+        let info = Arc::new(info);
         if !self.frameworks.contains(&id)
-            || !self.frameworks.put(&id, Arc::new(info), &mut self.output)
+            || !self.frameworks.put(&id, info.clone(), &mut self.output)
         {
             return;
         }
-        // Write the new `FrameworkInfo` into the framework's task records. Skip tasks that still wait for their
-        // executor: their records can be large, and a framework can update its `FrameworkInfo` arbitrarily often. If
-        // the agent later recovers an outdated `FrameworkInfo` from such a record, the master resends the current one.
+        // Use a separate record even for a small `FrameworkInfo`. Recovery prefers that record to the copies in the task
+        // records, so those need no rewriting: a framework can have thousands, and can update itself arbitrarily often.
         let mut changes = Vec::new();
-        for key in self.tasks.keys_where(|key, task| key.0 == id && !task.is_undelivered()) {
-            self.record_task(&key, &mut changes);
-        }
+        self.descriptions.store_framework_separately(&id, &info, &mut changes);
         self.output.persist(changes);
     }
 

@@ -128,20 +128,22 @@ fn drain_survives_restart_and_ends_at_registration() {
 #[test]
 fn applies_and_checkpoints_framework_update() {
     let mut world = World::registered();
-    world.running("t");
-    world.transcript();
+    let container = world.running("t");
+    let tasks = world.records.tasks.clone();
     let renamed = v1::FrameworkInfo { name: "renamed".into(), ..framework(&[]) };
     let update = |info: &v1::FrameworkInfo| {
         let framework_info = Some(info.clone());
         master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework { framework_info }))
     };
     world.master(update(&renamed));
-    assert_eq!(world.transcript(), "persist t RUNNING [STARTING RUNNING]");
-    let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
-    assert_eq!(record.framework_info.as_ref(), Some(&renamed));
+    assert_eq!(world.records.tasks, tasks, "an update must not rewrite the records of all tasks");
+    world.transcript();
     world.master(update(&renamed));
     assert_eq!(world.transcript(), "", "a repeated framework update must have no effect");
-    let unknown = v1::FrameworkInfo { id: None, ..renamed };
+    let unknown = v1::FrameworkInfo { id: None, ..renamed.clone() };
     world.master(update(&unknown));
     assert_eq!(world.transcript(), "");
+    let runs = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, runs)]);
+    assert_eq!(world.core.frameworks.info(&"f".into()).map(|info| &**info), Some(&renamed));
 }
