@@ -2,7 +2,8 @@
 
 use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{Keep, Parent, bring_loopback_up, execute, fork, fork_beside};
@@ -186,18 +187,35 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 /// joins the container's cgroups and namespaces and forks the command's process there. Returns the exit code of the
 /// temporary child. Failures are written to the request's report socket.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
-    let entered =
-        join(&plan.cgroup_procs).and_then(|()| set_oom_score(child_context, 0)).and_then(|()| {
-            fork_beside(plan.pidfd.as_fd(), || beside(plan, child_context))
-                .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))
-        });
-    match entered {
+    let failed = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
+    let entered = || -> Result<i32, Failure> {
+        join(&plan.cgroup_procs)?;
+        // If the pid is reused while its directory is read, `fork_beside` fails, because the process has ended.
+        let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
+        // Use the container's score. Otherwise a task could move its memory into a check to evade the OOM killer.
+        set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
+        fork_beside(plan.pidfd.as_fd(), || beside(plan, child_context)).map_err(failed)
+    };
+    match entered() {
         Ok(_) => 0,
         Err(failure) => {
             report(plan.report.as_fd(), failure);
             255
         }
     }
+}
+
+/// Returns the directory in `/proc` of the process that `pidfd` refers to.
+fn proc_directory(pidfd: BorrowedFd<'_>) -> io::Result<PathBuf> {
+    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()))?;
+    // The kernel shows -1 for a process that has ended.
+    let pid = info.lines().find_map(|line| line.strip_prefix("Pid:")?.trim().parse::<u32>().ok());
+    pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).ok_or_else(|| Errno::ESRCH.into())
+}
+
+/// Returns the OOM score adjustment of the process with this directory in `/proc`, or 0 if it is negative.
+fn oom_score_of(process: &Path) -> io::Result<u32> {
+    Ok(std::fs::read_to_string(process.join("oom_score_adj"))?.trim().parse().unwrap_or(0))
 }
 
 /// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the

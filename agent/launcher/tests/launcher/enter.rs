@@ -148,6 +148,15 @@ fn runs_in_namespaces_of_container() {
 }
 
 #[test]
+fn command_gets_oom_score_of_container() {
+    let fixture = Fixture::new();
+    let pid = container(&fixture);
+    fs::write(format!("/proc/{pid}/oom_score_adj"), "987").expect("score");
+    assert_eq!(Entered::run(&fixture, pid, "cat /proc/self/oom_score_adj").expect_ended(), 0);
+    assert_eq!(output(&fixture), "987\n");
+}
+
+#[test]
 fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
