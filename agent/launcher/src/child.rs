@@ -1,6 +1,6 @@
 //! Sets up a container's first process between fork and exec.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
 
-use crate::enter::EnterPlan;
+use crate::enter::{EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::Plan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
@@ -194,7 +194,15 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
         // Use the container's score. Otherwise a task could move its memory into a check to evade the OOM killer.
         set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
-        fork_beside(plan.pidfd.as_fd(), || beside(plan, child_context)).map_err(failed)
+        let merged;
+        let environment = if plan.inherits_environment {
+            let inherited = std::fs::read(process.join("environ")).map_err(failed)?;
+            merged = merge_environments(&inherited, &plan.environment);
+            &merged
+        } else {
+            &plan.environment
+        };
+        fork_beside(plan.pidfd.as_fd(), || beside(plan, environment, child_context)).map_err(failed)
     };
     match entered() {
         Ok(_) => 0,
@@ -220,7 +228,7 @@ fn oom_score_of(process: &Path) -> io::Result<u32> {
 
 /// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the
 /// container's namespaces.
-fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
+fn beside(plan: &EnterPlan, environment: &[CString], child_context: &ChildContext) -> i32 {
     let prepared = || {
         limit(child_context)?;
         let enter_sandbox = || {
@@ -255,7 +263,7 @@ fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     execute(
         child_context.init.as_fd(),
         &plan.arguments,
-        &plan.environment,
+        environment,
         &descriptors,
         plan.report.as_fd(),
         |status, error| report(status, Failure::new(Step::Init, errno_of(&error))),

@@ -26,7 +26,8 @@ pub struct CommandContext {
     /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
-    /// The environment as `NAME=value` entries, each followed by a zero byte.
+    /// The environment as `NAME=value` entries, each followed by a zero byte. If it is empty, the launcher may have
+    /// dropped it to save memory, and a command gets the environment of the container's first process.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]

@@ -145,6 +145,8 @@ pub(crate) struct EnterPlan {
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
+    /// The command also gets the variables of the process whose namespaces it enters.
+    pub inherits_environment: bool,
     pub uid: u32,
     pub gid: u32,
     pub groups: Vec<u32>,
@@ -205,6 +207,7 @@ impl EnterPlan {
         Ok(EnterPlan {
             arguments,
             environment: texts("the environment", last_of_each_name(call.environment))?,
+            inherits_environment: false,
             uid: call.uid,
             gid: call.gid,
             groups: call.groups,
@@ -245,6 +248,13 @@ impl EnterPlan {
     }
 }
 
+/// Merges `inherited`, the content of a file `/proc/PID/environ`, with the variables in `own`, which take precedence.
+pub(crate) fn merge_environments(inherited: &[u8], own: &[CString]) -> Vec<CString> {
+    let inherited = inherited.split(|&byte| byte == 0).filter(|entry| !entry.is_empty());
+    let all = inherited.chain(own.iter().map(CString::as_bytes)).map(<[u8]>::to_vec).collect();
+    last_of_each_name(all).into_iter().filter_map(|entry| CString::new(entry).ok()).collect()
+}
+
 /// Keeps the last variable of each name, because programs disagree on which duplicate applies.
 fn last_of_each_name(environment: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let name = |entry: &[u8]| entry.split(|&byte| byte == b'=').next().map(<[u8]>::to_vec);
@@ -274,6 +284,12 @@ mod tests {
         change(&mut call);
         let error = EnterPlan::new(call, descriptors(5)).expect_err("must be refused");
         assert!(error.contains(fragment), "{error}");
+    }
+
+    #[test]
+    fn own_variables_replace_inherited_variables() {
+        let merged = merge_environments(b"A=1\0B=2\0", &[c"A=3".to_owned()]);
+        assert_eq!(merged, [c"A=3".to_owned(), c"B=2".to_owned()]);
     }
 
     #[test]

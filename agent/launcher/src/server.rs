@@ -383,14 +383,18 @@ impl Server {
     /// Forks a helper that starts a command in a container. The table tracks neither process: the client gets reports
     /// on its socket, and `reap` ignores unknown children.
     fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> Answer {
+        let mut inherits_environment = false;
         if !call.container.is_empty() {
             match self.table.context(&call.container) {
-                Ok(context) => context.apply(&mut call),
+                Ok(context) => {
+                    context.apply(&mut call);
+                    inherits_environment = context.environment.is_empty();
+                }
                 Err(refusal) => return refusal.into(),
             }
         }
         let plan = match EnterPlan::new(call, descriptors) {
-            Ok(plan) => plan,
+            Ok(plan) => EnterPlan { inherits_environment, ..plan },
             Err(message) => return Answer::from((RefusalCode::Invalid, message)),
         };
         let mut keep = plan.descriptors();

@@ -21,9 +21,13 @@ pub const MAX_ENDED: usize = 4_096;
 
 /// Maximum total size in bytes of the stored [`CommandContext`]s, which hold the user, restrictions and environment for
 /// a container's checks. The limit is needed because frameworks choose the environments, and no task is charged for
-/// this memory. Beyond the limit, no context is stored for a new container, and the agent must supply those settings
-/// for each check.
+/// this memory. Beyond the limit, a context is stored without its environment, which each check then reads from the
+/// container's first process.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
+
+/// Maximum size in bytes of the groups and the working directory in a context that is stored beyond [`MAX_CONTEXTS`].
+/// A larger context is not stored, and the agent must supply the settings for each check.
+const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.
 #[derive(Debug)]
@@ -98,7 +102,12 @@ impl Table {
 
     fn remember(&mut self, mut context: CommandContext) -> Option<CommandContext> {
         if self.contexts + context.size() > MAX_CONTEXTS {
-            return None;
+            // Keep the restrictions, so that large containers cannot weaken the checks of other containers. The filter
+            // does not count here, because the operator provides all filters.
+            context.environment = Vec::new();
+            if context.size() - context.system_calls.len() > MAX_SMALL_CONTEXT {
+                return None;
+            }
         }
         self.contexts += context.size();
         if context.system_calls == self.filter {
@@ -300,18 +309,25 @@ mod tests {
     }
 
     #[test]
-    fn remembers_contexts_up_to_a_limit() {
+    fn keeps_small_contexts_without_environment_beyond_the_limit() {
         let mut table = Table::default();
         insert(&mut table, "large", 10, "", MAX_CONTEXTS - 10);
         insert(&mut table, "small", 11, "", 10);
         insert(&mut table, "late", 12, "", 1);
-        let refusal = |table: &Table, id| table.context(id).map(drop).map_err(|(code, _)| code);
-        assert_eq!(refusal(&table, "small"), Ok(()));
-        assert_eq!(refusal(&table, "late"), Err(RefusalCode::Unknown));
+        let state = ContainerState::Launching;
+        let container = Container { id: "groups".into(), pid: 13, start_time_ticks: 5, state };
+        let context = CommandContext { groups: vec![1; MAX_SMALL_CONTEXT], ..Default::default() };
+        table.insert(container, file(""), None, Some(context));
+        let stored = |table: &Table, id| {
+            table.context(id).map(|context| context.environment.len()).map_err(|(code, _)| code)
+        };
+        assert_eq!(stored(&table, "small"), Ok(10));
+        assert_eq!(stored(&table, "late"), Ok(0));
+        assert_eq!(stored(&table, "groups"), Err(RefusalCode::Unknown));
         table.reaped(10, 0).expect("ended");
-        assert_eq!(refusal(&table, "large"), Err(RefusalCode::Ended));
-        insert(&mut table, "next", 13, "", 1);
-        assert_eq!(refusal(&table, "next"), Ok(()));
+        assert_eq!(stored(&table, "large"), Err(RefusalCode::Ended));
+        insert(&mut table, "next", 14, "", 1);
+        assert_eq!(stored(&table, "next"), Ok(1));
     }
 
     #[test]
