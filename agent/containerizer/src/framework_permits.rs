@@ -1,4 +1,4 @@
-//! Per-framework concurrency limits, for example for checks.
+//! Concurrency limits per framework and per principal, for example for checks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,32 +6,56 @@ use std::sync::{Arc, Mutex, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-/// One semaphore per framework, each with the same number of permits. A framework that uses up its permits does not
-/// delay other frameworks.
+/// Number of frameworks of one principal that can use all their permits at the same time.
+const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
+
+/// Permits for each framework, and for all frameworks of a principal together. A framework that uses up its permits does
+/// not delay other frameworks, and a principal cannot multiply its permits by registering many frameworks.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
-    per_framework: usize,
-    frameworks: Mutex<BTreeMap<FrameworkId, Arc<Semaphore>>>,
+    frameworks: Semaphores,
+    principals: Semaphores,
 }
 
 impl FrameworkPermits {
     pub(crate) fn new(per_framework: usize) -> Self {
-        FrameworkPermits { per_framework, frameworks: Mutex::default() }
+        FrameworkPermits {
+            frameworks: Semaphores::new(per_framework),
+            principals: Semaphores::new(FRAMEWORKS_PER_PRINCIPAL * per_framework),
+        }
     }
 
-    /// Waits for a permit of the framework's semaphore. Cancel-safe.
+    /// Waits for a permit of the framework, and then for a permit of its principal. All frameworks without a principal
+    /// count as the empty principal. Cancel-safe.
     pub(crate) async fn acquire(
         &self,
         framework: &FrameworkId,
-    ) -> Result<OwnedSemaphorePermit, AcquireError> {
-        let places = {
-            let mut frameworks = self.frameworks.lock().unwrap_or_else(PoisonError::into_inner);
-            // Drop the semaphores that are neither held nor awaited.
-            frameworks.retain(|_, places| Arc::strong_count(places) > 1);
-            let places = frameworks.entry(framework.clone());
-            Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(self.per_framework))))
-        };
-        places.acquire_owned().await
+        principal: &str,
+    ) -> Result<[OwnedSemaphorePermit; 2], AcquireError> {
+        let of_framework = self.frameworks.get(framework.as_str()).acquire_owned().await?;
+        let of_principal = self.principals.get(principal).acquire_owned().await?;
+        Ok([of_framework, of_principal])
+    }
+}
+
+/// One semaphore per name, each with the same number of permits.
+#[derive(Debug)]
+struct Semaphores {
+    permits: usize,
+    by_name: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+}
+
+impl Semaphores {
+    fn new(permits: usize) -> Self {
+        Semaphores { permits, by_name: Mutex::default() }
+    }
+
+    fn get(&self, name: &str) -> Arc<Semaphore> {
+        let mut by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        // Drop the semaphores that are neither held nor awaited.
+        by_name.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
+        let semaphore = by_name.entry(name.to_owned());
+        Arc::clone(semaphore.or_insert_with(|| Arc::new(Semaphore::new(self.permits))))
     }
 }
 
@@ -47,15 +71,27 @@ mod tests {
         let places = FrameworkPermits::new(2);
         let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
         let soon = async |framework| {
-            tokio::time::timeout(Duration::from_millis(20), places.acquire(framework)).await
+            tokio::time::timeout(Duration::from_millis(20), places.acquire(framework, "")).await
         };
-        let held = [places.acquire(&slow).await, places.acquire(&slow).await];
+        let held = [places.acquire(&slow, "").await, places.acquire(&slow, "").await];
         soon(&slow).await.expect_err("all places are taken");
         let own = soon(&other).await.expect("a place of its own").unwrap();
         drop(held);
         let again = soon(&slow).await.expect("places were given back").unwrap();
         drop((own, again));
-        let _last = places.acquire(&other).await;
-        assert_eq!(places.frameworks.lock().unwrap().len(), 1);
+        let _last = places.acquire(&other, "").await;
+        assert_eq!(places.frameworks.by_name.lock().unwrap().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn principal_with_many_frameworks_delays_only_itself() {
+        let places = FrameworkPermits::new(1);
+        let [a, b, c, d] = ["a", "b", "c", "d"].map(FrameworkId::from);
+        let _held = [places.acquire(&a, "many").await, places.acquire(&b, "many").await];
+        let soon = Duration::from_millis(20);
+        let third = tokio::time::timeout(soon, places.acquire(&c, "many")).await;
+        assert!(third.is_err(), "the principal has no permit left");
+        let other = tokio::time::timeout(soon, places.acquire(&d, "other")).await;
+        assert!(other.is_ok(), "another principal has its own permits");
     }
 }

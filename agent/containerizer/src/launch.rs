@@ -52,8 +52,8 @@ const LAUNCHES_AT_ONCE: usize = 8;
 #[derive(Debug)]
 pub(crate) struct LaunchLimits {
     total: Semaphore,
-    /// Limits how many launches of each framework may hold or wait for a permit of the `total` semaphore. Otherwise a
-    /// thousand launches of one framework would delay all other frameworks.
+    /// Limits how many launches of each framework and principal may hold or wait for a permit of the `total` semaphore.
+    /// Otherwise a thousand launches of one framework would delay all other frameworks.
     per_framework: FrameworkPermits,
     fetches: FetchSlots,
 }
@@ -150,7 +150,8 @@ pub(crate) async fn launch(
     }
 
     let permits = || async {
-        (limits.per_framework.acquire(&spec.framework_id).await, limits.total.acquire().await)
+        let own = limits.per_framework.acquire(&spec.framework_id, spec.framework.principal());
+        (own.await, limits.total.acquire().await)
     };
     let (shared, spec, launch, cancellation) = context();
     let start = async move {

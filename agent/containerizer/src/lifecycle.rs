@@ -183,6 +183,7 @@ impl ContainerTask {
         let target = Target {
             container: self.id.clone(),
             framework,
+            principal: self.container().map(|own| own.principal.clone()).unwrap_or_default(),
             process: (process.pid, process.start_time_ticks),
             cgroup: self.container().map(|container| container.cgroup.clone()),
             sandbox: self.sandbox.clone(),

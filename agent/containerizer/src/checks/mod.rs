@@ -66,6 +66,8 @@ pub(crate) struct Checks {
 pub(crate) struct Target {
     pub(crate) container: ContainerId,
     pub(crate) framework: FrameworkId,
+    /// Principal of the framework; empty if it has no principal.
+    pub(crate) principal: String,
     /// Pid and start time, in ticks, of the container's first process.
     pub(crate) process: (i32, u64),
     pub(crate) cgroup: Option<ContainerCgroup>,
@@ -99,7 +101,7 @@ impl Checks {
             Probe::Command(_) => &self.commands,
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
-        let Ok(_turn) = places.acquire(&target.framework).await else {
+        let Ok(_turn) = places.acquire(&target.framework, &target.principal).await else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         match probe {

@@ -55,6 +55,7 @@ impl Task {
         Target {
             container: "c".into(),
             framework: "f".into(),
+            principal: String::new(),
             process: (pid, ticks),
             cgroup: None,
             sandbox: "/".into(),
