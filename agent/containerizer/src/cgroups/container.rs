@@ -23,6 +23,9 @@ use super::{
 const KILL_ROUNDS: usize = 64;
 /// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
+/// Number of processes that are killed per listing of a cgroup. Each takes a descriptor meanwhile. A listing for each
+/// process would take minutes for a container with thousands of processes.
+const KILL_BATCH: usize = 128;
 /// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
 
@@ -273,29 +276,22 @@ impl ContainerCgroup {
     /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2 misses a process that has
     /// left the v2 cgroup or has not finished joining all hierarchies.
     fn kill_strays(&self) -> Result<(), CgroupError> {
-        for cgroup_dir in
-            self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1)
-        {
-            let mut pids = Vec::new();
-            collect_pids(&cgroup_dir.dir, &mut pids)
-                .map_err(|source| CgroupError::Read { path: cgroup_dir.dir.clone(), source })?;
-            self.kill_listed(&pids)?;
-        }
-        Ok(())
+        let mut pids = self.v1_pids()?;
+        pids.sort_unstable();
+        pids.dedup();
+        self.kill_listed(&pids)
     }
 
     fn kill_listed(&self, pids: &[i32]) -> Result<(), CgroupError> {
-        for (pid, pidfd) in pids.iter().filter_map(|pid| Some((pid, PidFd::open(*pid).ok()?))) {
-            // The pid may have been reused since it was listed. The pidfd now pins the process, so check again.
-            if !self.pids()?.contains(pid) {
-                continue;
-            }
-            match pidfd.signal(libc::SIGKILL) {
-                Err(source) if source.raw_os_error() != Some(libc::ESRCH) => {
-                    let path = self.cgroup_dirs[0].dir.clone();
-                    return Err(CgroupError::Kill { path, source });
+        for batch in pids.chunks(KILL_BATCH) {
+            for pidfd in open_members(batch, || self.pids())? {
+                match pidfd.signal(libc::SIGKILL) {
+                    Err(source) if source.raw_os_error() != Some(libc::ESRCH) => {
+                        let path = self.cgroup_dirs[0].dir.clone();
+                        return Err(CgroupError::Kill { path, source });
+                    }
+                    _ => {}
                 }
-                _ => {}
             }
         }
         Ok(())
@@ -417,6 +413,22 @@ impl ContainerCgroup {
             waited_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
         })
     }
+}
+
+/// Opens those of `pids` that are still in the sorted list that `members` returns. A pid may have been reused since it
+/// was listed, so `members` is called after the pidfds have pinned the processes.
+pub(super) fn open_members(
+    pids: &[i32],
+    members: impl FnOnce() -> Result<Vec<i32>, CgroupError>,
+) -> Result<Vec<PidFd>, CgroupError> {
+    // Reserve a descriptor for `members`, in case the pidfds take all free descriptors.
+    let reserved = File::open("/dev/null");
+    let opened =
+        Vec::from_iter(pids.iter().filter_map(|pid| Some((*pid, PidFd::open(*pid).ok()?))));
+    drop(reserved);
+    let members = members()?;
+    let is_member = |(pid, pidfd): (i32, PidFd)| members.binary_search(&pid).ok().map(|_| pidfd);
+    Ok(opened.into_iter().filter_map(is_member).collect())
 }
 
 /// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during it (ENODEV).

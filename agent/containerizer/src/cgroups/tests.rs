@@ -95,6 +95,13 @@ fn writes_v2_limits_to_control_files() {
 }
 
 #[test]
+fn one_listing_verifies_a_batch_of_processes() {
+    let own = i32::try_from(std::process::id()).expect("pid");
+    let opened = super::container::open_members(&[1, own], || Ok(vec![own])).expect("listed");
+    assert_eq!(opened.len(), 1, "process 1 is not in the cgroup");
+}
+
+#[test]
 fn finds_oom_victim_by_cgroup_name() {
     let record = "6,1202,77,-;oom-kill:constraint=CONSTRAINT_MEMCG,nodemask=(null),cpuset=/,mems_allowed=0,\
                   oom_memcg=/mezzo/c-1,task_memcg=/mezzo/c-1,task=a,pid=7 b,pid=4711,uid=0\n";
