@@ -80,6 +80,14 @@ impl Image {
     pub fn resolve_user(&self, spec: &str) -> Result<ImageUser, UserError> {
         self.content.accounts.resolve(spec)
     }
+
+    /// Resolves group names or ids in the image's `group` file, without I/O.
+    ///
+    /// # Errors
+    /// Fails if the image lacks a name, or if a number is not a valid id.
+    pub fn resolve_groups(&self, groups: &[String]) -> Result<Vec<u32>, UserError> {
+        self.content.accounts.resolve_groups(groups)
+    }
 }
 
 impl ImageKey {

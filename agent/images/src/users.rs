@@ -1,5 +1,6 @@
 //! Users and groups of an image.
 
+use std::collections::HashMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -113,6 +114,22 @@ impl Accounts {
         Ok(ImageUser { name: name.map(str::to_owned), uid, gid, groups, home: home.to_owned() })
     }
 
+    /// Resolves several groups with one pass over `/etc/group`.
+    pub(crate) fn resolve_groups(&self, groups: &[String]) -> Result<Vec<u32>, UserError> {
+        if groups.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut by_name = HashMap::new();
+        for entry in self.groups() {
+            by_name.entry(entry.name).or_insert(entry.gid);
+        }
+        let resolve = |group: &String| -> Result<u32, UserError> {
+            let gid = numeric_id(group)?.or_else(|| by_name.get(group.as_str()).copied());
+            gid.ok_or_else(|| UserError::UnknownGroup { name: group.clone() })
+        };
+        groups.iter().map(resolve).collect()
+    }
+
     fn gid(&self, group: &str) -> Result<u32, UserError> {
         let named = || self.groups().find(|entry| entry.name == group).map(|entry| entry.gid);
         let gid = numeric_id(group)?.or_else(named);
@@ -155,5 +172,24 @@ fn numeric_id(text: &str) -> Result<Option<u32>, UserError> {
     match text.parse() {
         Ok(id) if id != u32::MAX => Ok(Some(id)),
         _ => Err(UserError::InvalidId { id: text.to_owned() }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    #[test]
+    fn resolves_many_groups_in_one_pass() {
+        let group = "\n".repeat(250_000) + "last:x:7:\nlast:x:8:\n";
+        let accounts = Accounts { passwd: "\n".repeat(250_000), group };
+        let start = Instant::now();
+        assert_eq!(accounts.resolve_groups(&vec!["last".to_owned(); 2000]), Ok(vec![7; 2000]));
+        assert!(start.elapsed() < Duration::from_secs(5));
+        assert_eq!(accounts.resolve_groups(&["5".to_owned(), "root".to_owned()]), Ok(vec![5, 0]));
+        let unknown = UserError::UnknownGroup { name: "x".to_owned() };
+        assert_eq!(accounts.resolve_groups(&["x".to_owned()]), Err(unknown));
     }
 }

@@ -76,9 +76,7 @@ impl User {
                 found => User::from(found?),
             },
         };
-        for group in &request.overrides.groups {
-            user.groups.push(image.resolve_user(&format!("0:{group}"))?.gid);
-        }
+        user.groups.extend(image.resolve_groups(&request.overrides.groups)?);
         if request.has_user_namespace() {
             for id in [&mut user.uid, &mut user.gid].into_iter().chain(&mut user.groups) {
                 *id = host_id(*id).ok_or(UserError::Unmapped(*id))?;
