@@ -5,6 +5,7 @@
 //! | `table` | the tasks of one framework |
 //! | `updates` | status updates to frameworks, and acknowledgements to agents |
 //! | `reconcile` | RECONCILE |
+//! | `reported` | checks of the tasks and executors that agents report |
 //! | `status` | status updates that the master generates |
 //! | `executor` | resources, messages and termination of executors |
 //! | `ending` | tasks and executors of removed frameworks, until they terminate |
@@ -12,11 +13,13 @@
 mod ending;
 mod executor;
 mod reconcile;
+mod reported;
 mod status;
 mod table;
 mod updates;
 
 pub(crate) use self::executor::{Executor, ExecutorKey};
+pub(crate) use self::reported::reported_role;
 pub use self::status::{STATUS_BYTES_MAX, beginning};
 pub(crate) use self::status::{from_master, lost_or, time_info};
 pub(crate) use self::table::{LaunchPosition, Task, TaskMut, Tasks, shown};

@@ -15,7 +15,7 @@ use prost::Message;
 
 use crate::effect::ViewChange;
 use crate::master::Master;
-use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
+use crate::tasks::{LaunchPosition, Task, from_master, lost_or, reported_role};
 
 /// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
@@ -97,7 +97,9 @@ impl Master {
         });
         let state = latest.state();
         let framework = self.frameworks.get(framework_id)?;
-        let fallback_role = framework.roles().first().cloned().unwrap_or_else(|| "*".to_owned());
+        let role = reported_role(&info.resources, framework.roles())
+            .or_else(|| framework.roles().first().cloned())
+            .unwrap_or_else(|| "*".to_owned());
         // Take the executor from the TaskInfo, not from the status: a command task has no executor, although its
         // statuses carry an executor id.
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
@@ -112,11 +114,6 @@ impl Master {
             self.output.view(ViewChange::Task(seen));
             return None;
         }
-        let role = info
-            .resources
-            .iter()
-            .find_map(|r| r.allocation_info.as_ref().and_then(|a| a.role.clone()))
-            .unwrap_or(fallback_role);
         let resources =
             Resources::from_proto(&info.resources).unwrap_or_default().allocate(role.as_str());
         let placement = Placement {

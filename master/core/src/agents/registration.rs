@@ -7,16 +7,17 @@ use bytes::Bytes;
 use mezzo_proto::internal::v1::{ListTasks, Register, Registered, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, FrameworkId, Now, Position, Resources};
+use mezzo_types::{AgentId, FrameworkId, Now, Position, Resources, validate_role};
 
 use super::departure::gone_message;
 use super::reconciliation::{Reconciliation, RegistrationContext};
 use crate::agents::Agent;
+use crate::frameworks::roles_of;
 use crate::input::LinkId;
 use crate::master::Master;
-use crate::size;
 use crate::tasks::LaunchPosition;
 use crate::timers::Timer;
+use crate::{size, validation};
 
 impl Master {
     /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once the registry changes
@@ -239,7 +240,8 @@ impl Master {
     }
 
     /// Adds the frameworks that run work on the agent but are unknown to the master, for example because the registry
-    /// was lost. They start disconnected.
+    /// was lost. They start disconnected. A framework with an invalid id or role is ignored: it could not subscribe, and
+    /// every later leader would load it from the registry.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let floor = self.config.agent_reregister_timeout;
         let mut position = Position(0);
@@ -252,6 +254,8 @@ impl Master {
             };
             if self.frameworks.contains(&id)
                 || self.frameworks.completed().contains(&id)
+                || validation::id::check("framework_info.id", id.as_str()).is_err()
+                || roles_of(info).iter().any(|role| validate_role(role).is_err())
                 || !(register.tasks.iter().any(owns)
                     || register.executors.iter().any(owns_executor))
             {

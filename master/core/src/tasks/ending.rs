@@ -3,7 +3,7 @@
 //! Agents give the tasks of a removed framework a grace period. The tasks' resources stay allocated, and are not
 //! offered, until the agent reports that all these tasks have ended or reregisters without them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::v1;
@@ -11,6 +11,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Resources};
 use prost::Message;
 
 use crate::master::Master;
+use crate::tasks::reported_role;
 
 impl Master {
     /// Releases the resources of a removed framework's task or executor once the agent reports its end. For older
@@ -73,7 +74,6 @@ fn resources_of(task: &AgentTask) -> Option<Vec<v1::Resource>> {
 /// Parses the resources and gives all of them the first allocation role found. That is `*` if no resource has a role,
 /// as with frameworks that have a single role.
 fn allocated(resources: &[v1::Resource]) -> Result<Resources, mezzo_types::ResourceError> {
-    let mut roles = resources.iter().filter_map(|r| r.allocation_info.as_ref()?.role.clone());
-    let role = roles.next().unwrap_or_else(|| "*".to_owned());
+    let role = reported_role(resources, &BTreeSet::new()).unwrap_or_else(|| "*".to_owned());
     Ok(Resources::from_proto(resources)?.unallocated().allocate(role))
 }

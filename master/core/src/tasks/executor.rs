@@ -17,7 +17,7 @@ use crate::effect::ViewChange;
 use crate::frameworks::Framework;
 use crate::invariants::Violation;
 use crate::master::Master;
-use crate::tasks::shown;
+use crate::tasks::{reported_role, shown};
 
 pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 
@@ -149,11 +149,10 @@ impl Master {
 
     /// Returns an executor's allocation role: from its resources, else from its tasks, else a role of its framework.
     fn role_of_executor(&self, id: &AgentId, key: &ExecutorKey, info: &v1::ExecutorInfo) -> String {
-        let said = info.resources.iter().find_map(|resource| resource.allocation_info.as_ref());
-        if let Some(role) = said.and_then(|said| said.role.clone()) {
+        let framework = self.frameworks.get(&key.0);
+        if let Some(role) = framework.and_then(|of| reported_role(&info.resources, of.roles())) {
             return role;
         }
-        let framework = self.frameworks.get(&key.0);
         let tasks = self.agents.get(id).into_iter().flat_map(|agent| agent.tasks());
         let mut tasks = tasks
             .filter(|task| task.0 == key.0)

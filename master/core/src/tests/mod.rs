@@ -3,6 +3,7 @@
 mod accept;
 mod admission;
 mod agent_budgets;
+mod agent_reports;
 mod agents;
 mod amplification;
 mod authorization;

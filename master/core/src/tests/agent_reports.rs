@@ -1,0 +1,64 @@
+//! Registrations and status updates of a compromised agent.
+
+use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
+use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
+use mezzo_proto::internal::v1::{AgentExecutor, AgentTask, Register};
+use mezzo_proto::v1;
+use prost::Message;
+
+use super::cluster::{Cluster, framework_info, resources, task};
+use crate::LinkId;
+
+/// Registers the agent `c-S<number>` with the lists in `register`, and returns the master's messages.
+fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToAgent> {
+    let info = register.agent_info.get_or_insert_default();
+    info.id = Some(v1::AgentId { value: format!("c-S{number}") });
+    info.resources = resources("cpus:100;mem:1024");
+    let link = LinkId(1_000_000 * (number + 1) + cluster.log.len() as u64);
+    cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+    cluster.take_messages(link)
+}
+
+fn listed(framework: &str, info: &v1::TaskInfo) -> AgentTask {
+    let task_info = info.encode_to_vec().into();
+    AgentTask { framework_id: framework.to_owned(), task_info, latest: None }
+}
+
+fn executor(framework: &str, id: &str, resources: Vec<v1::Resource>) -> AgentExecutor {
+    let executor_id = v1::ExecutorId { value: id.to_owned() };
+    let info = v1::ExecutorInfo { executor_id, resources, ..v1::ExecutorInfo::default() };
+    AgentExecutor { framework_id: framework.to_owned(), executor_info: Some(info) }
+}
+
+#[test]
+fn ignores_invalid_roles_of_reported_tasks_and_executors() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let mut info = task("t", "c-S0", "cpus:1");
+    let role = Some(vec!["a"; 100].join("/"));
+    info.resources[0].allocation_info = Some(v1::resource::AllocationInfo { role });
+    let tasks = vec![listed(&id.value, &info)];
+    let executors = vec![executor(&id.value, "e", info.resources)];
+    report(&mut cluster, 0, Register { tasks, executors, ..Register::default() });
+    let placed = cluster.registry.placements.values().map(|placement| placement.role.as_str());
+    assert_eq!(Vec::from_iter(placed), ["*"]);
+    let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();
+    assert_eq!(Vec::from_iter(executors.values().map(|of| of.role.as_str())), ["*"]);
+}
+
+#[test]
+#[expect(deprecated, reason = "frameworks without MULTI_ROLE use the old field")]
+fn ignores_reported_frameworks_with_invalid_ids_or_roles() {
+    let mut cluster = Cluster::new();
+    let mut register = Register::default();
+    for (id, role) in [("valid", "web"), ("dot", "web/."), ("a/b", "web")] {
+        register.frameworks.push(v1::FrameworkInfo {
+            id: Some(v1::FrameworkId { value: id.to_owned() }),
+            role: Some(role.to_owned()),
+            ..framework_info(true)
+        });
+        register.tasks.push(listed(id, &task("t", "c-S0", "cpus:1")));
+    }
+    report(&mut cluster, 0, register);
+    assert_eq!(Vec::from_iter(cluster.registry.frameworks.keys().map(|id| id.as_str())), ["valid"]);
+}
