@@ -148,6 +148,17 @@ fn value_count(resource: &v1::Resource) -> usize {
         + resource.set.as_ref().map_or(0, |set| set.item.len())
 }
 
+/// Returns the number of ranges and set items that parsing the list scans.
+fn parsing_steps(list: &[v1::Resource]) -> usize {
+    let counts = list.iter().map(value_count).filter(|count| *count > 0);
+    counts.clone().count() * counts.sum::<usize>()
+}
+
+/// Returns whether parsing the list stays within [`VALUES_MAX`].
+pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
+    parsing_steps(list) <= VALUES_MAX
+}
+
 /// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
 /// resource scans all earlier values of its list.
 pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
@@ -161,10 +172,7 @@ pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> 
         let lists = resource_lists(operation)
             .chain(tasks.map(|task| &task.resources[..]))
             .chain(executors.map(|executor| &executor.resources[..]));
-        for list in lists {
-            let counts = list.iter().map(value_count).filter(|count| *count > 0);
-            visits += counts.clone().count() * counts.sum::<usize>();
-        }
+        visits += lists.map(parsing_steps).sum::<usize>();
     }
     if visits <= VALUES_MAX {
         return Ok(());

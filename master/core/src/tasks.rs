@@ -19,7 +19,7 @@ mod table;
 mod updates;
 
 pub(crate) use self::executor::{Executor, ExecutorKey};
-pub(crate) use self::reported::reported_role;
+pub(crate) use self::reported::{reported_resources, reported_role};
 pub use self::status::{STATUS_BYTES_MAX, beginning};
 pub(crate) use self::status::{from_master, lost_or, time_info};
 pub(crate) use self::table::{LaunchPosition, Task, TaskMut, Tasks, shown};

@@ -10,12 +10,12 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, Resources, TaskId};
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, TaskId};
 use prost::Message;
 
 use crate::effect::ViewChange;
 use crate::master::Master;
-use crate::tasks::{LaunchPosition, Task, from_master, lost_or, reported_role};
+use crate::tasks::{LaunchPosition, Task, from_master, lost_or, reported_resources, reported_role};
 
 /// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
@@ -114,8 +114,7 @@ impl Master {
             self.output.view(ViewChange::Task(seen));
             return None;
         }
-        let resources =
-            Resources::from_proto(&info.resources).unwrap_or_default().allocate(role.as_str());
+        let resources = reported_resources(&info.resources, self.agents.get(agent)?.total(), &role);
         let placement = Placement {
             framework_id: framework_id.to_string(),
             task_id: id.to_string(),

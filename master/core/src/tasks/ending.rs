@@ -11,7 +11,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Resources};
 use prost::Message;
 
 use crate::master::Master;
-use crate::tasks::reported_role;
+use crate::tasks::{reported_resources, reported_role};
 
 impl Master {
     /// Releases the resources of a removed framework's task or executor once the agent reports its end. For older
@@ -52,11 +52,11 @@ impl Master {
         let executors = executors.filter_map(|executor| {
             Some((&executor.framework_id, executor.executor_info.as_ref()?.resources.clone()))
         });
+        let Some(agent) = self.agents.get(id) else { return };
         let mut ending: BTreeMap<FrameworkId, Resources> = BTreeMap::new();
         for (framework, resources) in tasks.chain(executors) {
-            if let Ok(resources) = allocated(&resources) {
-                *ending.entry(framework.as_str().into()).or_default() += &resources;
-            }
+            *ending.entry(framework.as_str().into()).or_default() +=
+                allocated(&resources, agent.total());
         }
         if let Some(agent) = self.agents.get_mut(id) {
             agent.replace_ending(ending);
@@ -73,7 +73,7 @@ fn resources_of(task: &AgentTask) -> Option<Vec<v1::Resource>> {
 
 /// Parses the resources and gives all of them the first allocation role found. That is `*` if no resource has a role,
 /// as with frameworks that have a single role.
-fn allocated(resources: &[v1::Resource]) -> Result<Resources, mezzo_types::ResourceError> {
+fn allocated(resources: &[v1::Resource], total: &Resources) -> Resources {
     let role = reported_role(resources, &BTreeSet::new()).unwrap_or_else(|| "*".to_owned());
-    Ok(Resources::from_proto(resources)?.unallocated().allocate(role))
+    reported_resources(resources, total, &role)
 }

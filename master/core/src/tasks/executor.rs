@@ -17,7 +17,7 @@ use crate::effect::ViewChange;
 use crate::frameworks::Framework;
 use crate::invariants::Violation;
 use crate::master::Master;
-use crate::tasks::{reported_role, shown};
+use crate::tasks::{reported_resources, reported_role, shown};
 
 pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 
@@ -141,8 +141,8 @@ impl Master {
                 continue;
             }
             let role = self.role_of_executor(id, &key, &info);
-            let resources = Resources::from_proto(&info.resources).unwrap_or_default();
-            let resources = resources.unallocated().allocate(role.as_str());
+            let Some(agent) = self.agents.get(id) else { return };
+            let resources = reported_resources(&info.resources, agent.total(), &role);
             self.add_executor(id, key, Executor { info, role, resources });
         }
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use mezzo_proto::v1;
-use mezzo_types::validate_role;
+use mezzo_types::{RESOURCES_MAX, Resource, Resources, Scalar, Value, validate_role};
+
+use crate::size;
 
 /// Returns the allocation role that the resources name, unless that role is invalid. The allocator's memory for a role
 /// grows with the square of its depth. The framework's own `roles` always pass, because earlier releases allowed longer
@@ -14,4 +16,29 @@ pub(crate) fn reported_role(
 ) -> Option<String> {
     let role = resources.iter().find_map(|r| r.allocation_info.as_ref()?.role.as_ref())?;
     (roles.contains(role) || validate_role(role).is_ok()).then(|| role.clone())
+}
+
+/// Parses the resources of a task or executor and allocates them to `role`. Omits the kinds of resources that are
+/// missing from the agent's `total`, because adding up many different kinds takes quadratic time. A list that is invalid
+/// or too large for a launch counts as empty.
+pub(crate) fn reported_resources(
+    list: &[v1::Resource],
+    total: &Resources,
+    role: &str,
+) -> Resources {
+    if list.len() > RESOURCES_MAX || !size::is_cheap_to_parse(list) {
+        return Resources::new();
+    }
+    let exists = |resource: &Resource| match resource.value {
+        // The agent may have restarted with less of a resource than its tasks use.
+        Value::Scalar(_) => {
+            let value = Value::Scalar(Scalar::from_thousandths(1));
+            total.contains_resource(resource)
+                || total.contains_resource(&Resource { value, ..resource.clone() })
+        }
+        // `size::registration` limits the number of ranges.
+        Value::Ranges(_) => true,
+        Value::Set(_) => total.contains_resource(resource),
+    };
+    Resources::from_proto(list).unwrap_or_default().unallocated().filter(exists).allocate(role)
 }

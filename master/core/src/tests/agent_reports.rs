@@ -62,3 +62,16 @@ fn ignores_reported_frameworks_with_invalid_ids_or_roles() {
     report(&mut cluster, 0, register);
     assert_eq!(Vec::from_iter(cluster.registry.frameworks.keys().map(|id| id.as_str())), ["valid"]);
 }
+
+#[test]
+fn ignores_reported_resources_that_the_agent_does_not_have() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let mut long = task("long", "c-S0", "cpus:0.001");
+    long.resources = vec![long.resources[0].clone(); 2000];
+    let invented = task("invented", "c-S0", "cpus:1;x:1;y:1");
+    let tasks = vec![listed(&id.value, &invented), listed(&id.value, &long)];
+    report(&mut cluster, 0, Register { tasks, ..Register::default() });
+    let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
+    assert_eq!(Vec::from_iter(placed), [1, 0]);
+}
