@@ -105,6 +105,7 @@ impl Master {
             if known.is_none_or(|task| task.agent != *id || task.described) {
                 continue;
             }
+            let Some(info) = self.storable_task(&owner, info) else { continue };
             let Some(mut task) = self.frameworks.describe_task(&owner, &task_id, &info) else {
                 continue;
             };

@@ -90,6 +90,7 @@ impl Master {
         back: &RegistrationContext,
     ) -> Option<Placement> {
         let (framework_id, id) = key;
+        let info = self.storable_task(framework_id, info)?;
         // A task without a status is still waiting for its executor, so it counts as TASK_STAGING.
         let latest = reported.latest.clone().unwrap_or_else(|| v1::TaskStatus {
             state: TaskState::TaskStaging as i32,

@@ -137,7 +137,7 @@ impl Master {
             };
             let known =
                 self.agents.get(id).is_some_and(|agent| agent.executors().contains_key(&key));
-            if known || !self.frameworks.contains(&key.0) {
+            if known || !self.frameworks.has_room_for_report(&key.0, memory_of(&info)) {
                 continue;
             }
             let role = self.role_of_executor(id, &key, &info);

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use mezzo_proto::v1;
-use mezzo_types::{RESOURCES_MAX, Resource, Resources, Scalar, Value, validate_role};
+use mezzo_types::{FrameworkId, RESOURCES_MAX, Resource, Resources, Scalar, Value, validate_role};
 
-use crate::size;
+use crate::master::Master;
+use crate::{size, validation};
 
 /// Returns the allocation role that the resources name, unless that role is invalid. The allocator's memory for a role
 /// grows with the square of its depth. The framework's own `roles` always pass, because earlier releases allowed longer
@@ -41,4 +42,30 @@ pub(crate) fn reported_resources(
         Value::Set(_) => total.contains_resource(resource),
     };
     Resources::from_proto(list).unwrap_or_default().unallocated().filter(exists).allocate(role)
+}
+
+impl Master {
+    /// Returns the part of a reported task that the master may store, or `None` if the task is to be ignored. Without
+    /// room in its principal's memory budget, a known task loses its details and an unknown task is ignored.
+    pub(crate) fn storable_task(
+        &self,
+        framework_id: &FrameworkId,
+        mut info: v1::TaskInfo,
+    ) -> Option<v1::TaskInfo> {
+        let is_invalid = |id: &str| validation::id::check("id", id).is_err();
+        info.executor.take_if(|executor| is_invalid(&executor.executor_id.value));
+        let framework = self.frameworks.get(framework_id)?;
+        let has_room = self.frameworks.has_room_for_report(framework_id, size::of_task(&info));
+        if !framework.tasks().contains(&info.task_id.value) {
+            return (has_room && !is_invalid(&info.task_id.value)).then_some(info);
+        }
+        if has_room {
+            return Some(info);
+        }
+        let executor = info.executor.as_ref().map(|executor| v1::ExecutorInfo {
+            executor_id: executor.executor_id.clone(),
+            ..v1::ExecutorInfo::default()
+        });
+        Some(v1::TaskInfo { task_id: info.task_id, executor, ..v1::TaskInfo::default() })
+    }
 }

@@ -75,3 +75,31 @@ fn ignores_reported_resources_that_the_agent_does_not_have() {
     let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
     assert_eq!(Vec::from_iter(placed), [1, 0]);
 }
+
+#[test]
+fn limits_memory_of_reported_tasks_and_executors() {
+    let mut cluster = Cluster::new();
+    *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
+    let (_, id) = cluster.framework(framework_info(true));
+    let tasks = |name_bytes: usize| {
+        let named = |number: u32| v1::TaskInfo {
+            name: "n".repeat(name_bytes),
+            ..task(&format!("t{number}-{}", name_bytes / 200_000), "", "cpus:1")
+        };
+        Vec::from_iter((0..50).map(|number| listed(&id.value, &named(number))))
+    };
+    let stored = |cluster: &Cluster| -> usize {
+        let framework = cluster.master.frameworks.get(&id.value).expect("known");
+        framework.tasks().iter().map(|task| task.bytes()).sum()
+    };
+    // The agent first enlarges known tasks, and then reports large unknown tasks.
+    for name_bytes in [1, 100_000, 200_000] {
+        let agent = u64::from(name_bytes == 200_000);
+        report(&mut cluster, agent, Register { tasks: tasks(name_bytes), ..Register::default() });
+        assert!((1..3 << 20).contains(&stored(&cluster)), "{name_bytes}: {}", stored(&cluster));
+    }
+    let mut large = executor(&id.value, "e", Vec::new());
+    large.executor_info.get_or_insert_default().name = Some("n".repeat(3 << 20));
+    report(&mut cluster, 2, Register { executors: vec![large], ..Register::default() });
+    assert!(cluster.master.agents.get("c-S2").expect("admitted").executors().is_empty());
+}

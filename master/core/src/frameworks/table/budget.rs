@@ -231,6 +231,14 @@ impl Frameworks {
         self.budgets.check(framework.principal.as_deref(), more)
     }
 
+    /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. Reports may fill
+    /// twice the budget, because the principal can have used up its budget while the agent was away.
+    pub(crate) fn has_room_for_report(&self, framework: &FrameworkId, bytes: usize) -> bool {
+        let Some(framework) = self.by_id.get(framework) else { return false };
+        let used = self.budgets.by_principal.get(&framework.principal).copied().unwrap_or_default();
+        used + bytes <= self.budgets.bytes_max.saturating_mul(2)
+    }
+
     /// Charges the principal's budget for storing a task status of `bytes` bytes. Only the excess over the task's
     /// largest earlier status is charged. Returns false if that does not fit the budget, or if the task is unknown.
     pub(crate) fn charge_status(
