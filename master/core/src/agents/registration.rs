@@ -229,7 +229,9 @@ impl Master {
         bytes: usize,
     ) -> Result<(), String> {
         match known.and_then(|id| self.agents.get(id)) {
-            Some(agent) if !agent.may_be_forgotten() => return Ok(()),
+            Some(agent) if !agent.may_be_forgotten() => {
+                return self.agents.check_growth(agent, bytes);
+            }
             Some(_) => {}
             None => self.agents.pace(now, principal, bytes)?,
         }

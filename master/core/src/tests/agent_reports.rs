@@ -103,3 +103,18 @@ fn limits_memory_of_reported_tasks_and_executors() {
     report(&mut cluster, 2, Register { executors: vec![large], ..Register::default() });
     assert!(cluster.master.agents.get("c-S2").expect("admitted").executors().is_empty());
 }
+
+#[test]
+fn limits_growth_of_an_agent_with_invented_executors() {
+    let mut cluster = Cluster::new();
+    *cluster.master.agents.budget_bytes_max() = 100_000;
+    let (_, id) = cluster.framework(framework_info(true));
+    let executors = vec![executor(&id.value, "e", Vec::new())];
+    let small = Register { executors, ..Register::default() };
+    assert!(matches!(report(&mut cluster, 0, small.clone())[0], ToAgent::Registered(_)));
+    let mut total_resources = vec![resources("cpus:0.1").remove(0); 1000];
+    total_resources.extend(resources("mem:1024"));
+    let answer = report(&mut cluster, 0, Register { total_resources, ..small }).remove(0);
+    let ToAgent::Refused(refused) = answer else { panic!("{answer:?}") };
+    assert!(refused.message.contains("of the master's memory"), "{}", refused.message);
+}

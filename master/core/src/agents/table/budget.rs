@@ -3,7 +3,7 @@
 //! One credential can register any number of agents, and each agent's record stays for weeks after it has disconnected.
 //! Therefore the agents of a principal share a memory budget. If the budget is used up, the master drops the record of
 //! the idle agent that has been disconnected longest. If there is no such agent, the master rejects the new agent. A
-//! known agent that runs tasks is neither dropped nor rejected.
+//! known agent that runs tasks is not dropped, and may grow until its principal uses twice the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -158,6 +158,23 @@ impl Agents {
             }
         }
         Ok(None)
+    }
+
+    /// Checks that a known agent with tasks may register with a record of `bytes`. Such an agent may exceed the budget,
+    /// so that it keeps its tasks, but not without limit: an agent can invent its tasks.
+    pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), String> {
+        let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |of| of.bytes);
+        let more = bytes.saturating_sub(agent.bytes);
+        let most = self.budgets.bytes_max.saturating_mul(2);
+        if more == 0 || used + more <= most {
+            return Ok(());
+        }
+        Err(format!(
+            "the agents of {} would take {} bytes of the master's memory, but the limit is {most} \
+             bytes: stop some of these agents, or give the agents separate principals",
+            owner(agent.principal.as_deref()),
+            used + more
+        ))
     }
 
     /// Removes the budgets of principals that have no agents and have not registered any recently.
