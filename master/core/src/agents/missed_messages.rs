@@ -37,7 +37,13 @@ impl Master {
             // after its tasks were killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
-        for info in &register.frameworks {
+        // Answer once per framework, because each answer copies the `FrameworkInfo`.
+        let mut answered = BTreeSet::new();
+        for info in register
+            .frameworks
+            .iter()
+            .filter(|info| answered.insert(info.id.as_ref().map(|id| id.value.clone())))
+        {
             let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
             // Send the `FrameworkInfo` only if it changed while the agent was disconnected.
             let Some(known) = known.filter(|known| known.info() != info) else { continue };

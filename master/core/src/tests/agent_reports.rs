@@ -118,3 +118,13 @@ fn limits_growth_of_an_agent_with_invented_executors() {
     let ToAgent::Refused(refused) = answer else { panic!("{answer:?}") };
     assert!(refused.message.contains("of the master's memory"), "{}", refused.message);
 }
+
+#[test]
+fn updates_a_repeatedly_reported_framework_once() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let frameworks = vec![v1::FrameworkInfo { id: Some(id), ..v1::FrameworkInfo::default() }; 100];
+    let messages = report(&mut cluster, 0, Register { frameworks, ..Register::default() });
+    let updates = messages.iter().filter(|message| matches!(message, ToAgent::UpdateFramework(_)));
+    assert_eq!(updates.count(), 1);
+}
