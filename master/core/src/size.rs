@@ -81,6 +81,9 @@ const VALUES_MAX: usize = 1_000_000;
 /// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
 const NAME_BYTES_MAX: usize = 1024;
 
+/// Maximum length of an id or UUID in a status that an agent reports.
+pub(crate) const STATUS_ID_BYTES_MAX: usize = 255;
+
 /// Returns the message, cut to `MESSAGE_BYTES_MAX`. The middle is removed, because the start names the field and the
 /// end states the rule.
 pub(crate) fn shortened(message: &str) -> String {

@@ -47,10 +47,7 @@ impl Master {
             let Some(operation) = self.operations.get_mut(&uuid) else { continue };
             match reported.get(&uuid) {
                 Some(Some(latest)) if !operation.ended() && is_terminal(latest.state()) => {
-                    let latest = v1::OperationStatus {
-                        operation_id: operation.info.id.clone(),
-                        ..(*latest).clone()
-                    };
+                    let latest = operation.reported_status(latest);
                     operation.set_latest(latest, &self.statistics.operations);
                     self.view_operation(uuid);
                 }

@@ -5,6 +5,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
 use mezzo_types::{AgentId, Conversion, FrameworkId, ResourceOperation, Uuid16};
 
+use crate::size;
 use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
@@ -97,6 +98,17 @@ impl Operation {
     /// Creates a master-generated status, which is neither acknowledged nor retried.
     pub(crate) fn status(&self, state: OperationState, message: &str) -> v1::OperationStatus {
         status(&self.info, &self.agent, state, Some(message))
+    }
+
+    /// Returns the part of an agent's status that the master stores and forwards. The operation's memory budget was
+    /// charged before the status arrived, so the agent must not control its size.
+    pub(crate) fn reported_status(&self, reported: &v1::OperationStatus) -> v1::OperationStatus {
+        let uuid = reported.uuid.as_ref();
+        v1::OperationStatus {
+            message: reported.message.as_deref().map(size::shortened),
+            uuid: uuid.filter(|uuid| uuid.value.len() <= size::STATUS_ID_BYTES_MAX).cloned(),
+            ..status(&self.info, &self.agent, reported.state(), None)
+        }
     }
 
     /// Returns the operation in the form of `GET_OPERATIONS`.

@@ -11,7 +11,7 @@ impl Master {
     /// Applies an operation status from an agent, and forwards it if the framework requested feedback. The agent
     /// retries until it receives the acknowledgement.
     pub(crate) fn operation_update(&mut self, now: Now, agent: &AgentId, update: OperationUpdate) {
-        let (Some(uuid), Some(mut status)) =
+        let (Some(uuid), Some(status)) =
             (Uuid16::from_slice(&update.operation_uuid), update.status)
         else {
             self.statistics.operation_updates_invalid += 1;
@@ -27,7 +27,7 @@ impl Master {
             return;
         };
         self.statistics.operation_updates_valid += 1;
-        status.operation_id = operation.info.id.clone();
+        let status = operation.reported_status(&status);
         let framework = operation.framework.clone();
         let feedback = self.wants_feedback(operation);
         let ended = operation.ended();

@@ -14,6 +14,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId, essential_status,
 use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::master::Master;
+use crate::size;
 use crate::tasks::{STATUS_BYTES_MAX, beginning};
 
 /// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
@@ -33,7 +34,7 @@ impl Master {
     ) {
         let framework = FrameworkId::from(update.framework_id.as_str());
         let latest = update.latest_state();
-        let Some(status) = update.status else {
+        let Some(mut status) = update.status else {
             self.statistics.updates_invalid += 1;
             return;
         };
@@ -45,6 +46,12 @@ impl Master {
             return;
         };
         self.statistics.updates_valid += 1;
+        // Even a truncated status keeps its ids and its UUID, so their lengths must be limited.
+        status.uuid.take_if(|uuid| uuid.len() > size::STATUS_ID_BYTES_MAX);
+        status.executor_id.take_if(|id| id.value.len() > size::STATUS_ID_BYTES_MAX);
+        if status.agent_id.as_ref().is_some_and(|id| id.value.len() > size::STATUS_ID_BYTES_MAX) {
+            status.agent_id = Some(agent.into());
+        }
         if task.waits_for(&status) || task.has_acknowledged(&status) {
             self.repeated_update(now, link, &framework, status, latest);
             return self.attend(now, &framework);

@@ -131,3 +131,22 @@ fn rejects_long_users_and_principals() {
     cluster.launch(stream, &id, &[&offer], vec![task]);
     assert!(cluster.take_statuses(stream)[0].message().contains("has 2000 bytes"));
 }
+
+#[test]
+fn limits_ids_of_stored_statuses() {
+    let Running { mut cluster, id, link, .. } = running();
+    let status = v1::TaskStatus {
+        task_id: v1::TaskId { value: "t".into() },
+        state: v1::TaskState::TaskRunning as i32,
+        agent_id: Some(v1::AgentId { value: "a".repeat(100_000) }),
+        executor_id: Some(v1::ExecutorId { value: "e".repeat(100_000) }),
+        uuid: Some(vec![2; 100_000].into()),
+        ..v1::TaskStatus::default()
+    };
+    let framework_id = id.value.clone();
+    let update = StatusUpdate { framework_id, latest_state: status.state, status: Some(status) };
+    cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
+    let task = cluster.master.frameworks.get(&id.value).and_then(|of| of.tasks().get("t"));
+    let stored = task.and_then(|task| task.last_status.as_deref()).expect("stored");
+    assert!(memory_of(stored) < 10_000);
+}

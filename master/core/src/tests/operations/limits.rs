@@ -143,3 +143,25 @@ fn work_limit_counts_the_tasks_that_each_destroy_scans() {
     operations.extend(vec![launch(v1::TaskInfo::default()); 1000]);
     assert!(is_too_large(Rig::new(), operations));
 }
+
+#[test]
+fn limits_operation_status_of_an_agent() {
+    use mezzo_proto::internal::v1::OperationUpdate;
+    use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
+
+    let mut rig = Rig::new();
+    rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
+    let status = v1::OperationStatus {
+        state: OperationState::OperationFinished as i32,
+        message: Some("m".repeat(100_000)),
+        uuid: Some(v1::Uuid { value: vec![1; 100_000].into() }),
+        agent_id: Some(v1::AgentId { value: "a".repeat(100_000) }),
+        ..v1::OperationStatus::default()
+    };
+    let operation_uuid = rig.sent().remove(0).operation_uuid;
+    let update = OperationUpdate { operation_uuid, status: Some(status), ..Default::default() };
+    rig.cluster.agent_says(rig.link, ToMaster::OperationUpdate(Box::new(update)));
+    let operation = rig.cluster.master.operations.iter().next().expect("not acknowledged");
+    assert!(operation.ended());
+    assert!(mezzo_proto::memory_of(operation.latest()) < 10_000);
+}
