@@ -17,7 +17,8 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
             let mut roles = roles.map(|info| info.role.as_deref().unwrap_or(UNRESERVED_ROLE));
-            roles.try_for_each(|role| one(Action::UpdateWeights, role))
+            // The core trims the names, so check the trimmed names.
+            roles.try_for_each(|role| one(Action::UpdateWeights, role.trim()))
         }
         Type::UpdateQuota => {
             let mut quotas = call.update_quota.iter().flat_map(|update| &update.quota_configs);
@@ -96,6 +97,13 @@ mod tests {
         assert_eq!(denied(acls, &quotas(&["dev", "ops"])), Some(Action::UpdateQuotas));
         let old = r#"{"type":"REMOVE_QUOTA","remove_quota":{"role":"ops"}}"#;
         assert_eq!(denied(acls, old), Some(Action::UpdateQuotas));
+    }
+
+    #[test]
+    fn denies_weight_of_role_padded_with_spaces() {
+        let acls = r#"{"update_weights": [{"principals": {"type": "NONE"}, "roles": {"values": ["ops"]}}]}"#;
+        let call = r#"{"type":"UPDATE_WEIGHTS","update_weights":{"weight_infos":[{"role":" ops","weight":2}]}}"#;
+        assert_eq!(denied(acls, call), Some(Action::UpdateWeights));
     }
 
     /// Catches new API calls that lack a permission check.
