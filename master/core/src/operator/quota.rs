@@ -1,6 +1,6 @@
 //! Quota limits and guarantees of roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_master_allocator::Quota;
 use mezzo_proto::storage::v1::PutQuotas;
@@ -44,6 +44,12 @@ impl Master {
         for quota in &quotas {
             validation::quota_config(quota).map_err(Refusal::BadRequest)?;
         }
+        // Keep only the last quota of each role, because each quota costs a scan of all tasks and offers.
+        let mut quotas = quotas;
+        let mut seen = BTreeSet::new();
+        quotas.reverse();
+        quotas.retain(|quota| seen.insert(quota.role.clone()));
+        quotas.reverse();
         if !force {
             for quota in &quotas {
                 self.check_consumption(quota)?;

@@ -666,3 +666,19 @@ fn resubscription_cancels_the_timer_of_an_inverse_offer_filter() {
     cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(!cluster.master.timers.has(due, timer));
 }
+
+#[test]
+fn limits_the_work_of_one_roles_quota() {
+    use mezzo_proto::storage::v1::command::Command as Kind;
+
+    let mut cluster = Cluster::new();
+    let names = (0..101).map(|number| (format!("r{number}"), v1::value::Scalar { value: 1.0 }));
+    let wide = QuotaConfig { guarantees: names.collect(), ..quota("web", NONE, NONE) };
+    let forced = OperatorCommand::UpdateQuotas { quotas: vec![wide], force: true };
+    refused(&mut cluster, forced, "101 resources");
+
+    done(&mut cluster, quotas(vec![quota("web", NONE, 1.0), quota("web", NONE, 2.0)]));
+    let last = cluster.log.last().and_then(|command| command.command.as_ref());
+    let Some(Kind::PutQuotas(put)) = last else { panic!("{last:?}") };
+    assert_eq!(put.quotas, [quota("web", NONE, 2.0)]);
+}

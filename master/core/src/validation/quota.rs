@@ -4,11 +4,16 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::Scalar;
 
+/// Maximum number of resource names among a quota's guarantees, and among its limits. The allocator recounts them, in
+/// quadratic time, whenever the role's consumption changes.
+const NAMES_MAX: usize = 100;
+
 /// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's capacity.
 pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
     let role = &quota.role;
     check_role("quota_configs", role)?;
     for (part, amounts) in [("guarantees", &quota.guarantees), ("limits", &quota.limits)] {
+        check_count(&format!("quota_configs: {part} of role '{role}'"), amounts.len())?;
         for (name, scalar) in amounts {
             amount(&format!("quota_configs: {part} of role '{role}'"), name, scalar.value)?;
         }
@@ -35,6 +40,7 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
             "quota_request.guarantee of role '{role}' is empty: name at least one resource"
         ));
     }
+    check_count("quota_request.guarantee", request.guarantee.len())?;
     let mut quota = QuotaConfig { role: role.clone(), ..QuotaConfig::default() };
     for resource in &request.guarantee {
         let name = &resource.name;
@@ -59,6 +65,13 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
         quota.limits.insert(name.clone(), v1::value::Scalar { value: scalar.value });
     }
     Ok(quota)
+}
+
+fn check_count(field: &str, count: usize) -> Result<(), String> {
+    if count <= NAMES_MAX {
+        return Ok(());
+    }
+    Err(format!("{field}: {count} resources are named, but the limit is {NAMES_MAX}"))
 }
 
 fn check_role(field: &str, role: &str) -> Result<(), String> {
