@@ -19,13 +19,13 @@ mod stream;
 mod tar_reader;
 mod whiteouts;
 
-use std::io::BufRead;
+use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
 pub use error::UnpackError;
 pub(crate) use merged_view::MergedView;
 pub(crate) use path::clean;
-pub(crate) use stream::{Expected, read_layer};
+pub(crate) use stream::{Expected, check_cancelled, read_layer};
 pub(crate) use tar_reader::{Kind, TarReader};
 
 use layer::LayerWriter;
@@ -59,10 +59,63 @@ pub fn unpack(
     lower: &[PathBuf],
     limits: UnpackLimits,
 ) -> Result<u64, UnpackError> {
+    unpack_guarded(archive, target, lower, limits, &mut |_| Ok(()))
+}
+
+/// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write before making it. An error
+/// of `reserve` stops the work.
+///
+/// Guarding the archive would not be enough: a few bytes of it can copy a huge file of a lower layer, or create many
+/// parent directories.
+pub(crate) fn unpack_guarded(
+    archive: impl BufRead,
+    target: &Path,
+    lower: &[PathBuf],
+    limits: UnpackLimits,
+    reserve: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<u64, UnpackError> {
     let mut archive = TarReader::new(archive);
-    let mut layer = LayerWriter::new(target, lower, limits)?;
+    let mut layer = LayerWriter::new(target, lower, limits, reserve)?;
     while let Some(entry) = archive.next_entry()? {
         layer.add(&entry, &mut archive)?;
     }
     layer.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::io::ErrorKind;
+
+    use tar::{EntryType, Header};
+    use tempfile::TempDir;
+
+    use super::*;
+
+    /// Regression test: one tar header filled the disk, and cancelling the pull did not stop it.
+    #[test]
+    fn reserves_space_for_data_that_is_not_in_the_archive() {
+        let lower = TempDir::new().unwrap();
+        File::create(lower.path().join("sparse")).unwrap().set_len(8 << 20).unwrap();
+        let lower = [lower.path().to_owned()];
+        let deep = format!("{}link", "d/".repeat(40));
+        for (kind, path) in [(EntryType::Link, "link"), (EntryType::Symlink, deep.as_str())] {
+            let mut header = Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_path(path).unwrap();
+            header.set_link_name("sparse").unwrap();
+            header.set_cksum();
+            let mut left: u64 = 64 << 10;
+            let mut reserve = |bytes: u64| -> io::Result<()> {
+                left = left.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
+                Ok(())
+            };
+            let (target, limits) = (TempDir::new().unwrap(), UnpackLimits::default());
+            let archive = &header.as_bytes()[..];
+            let result = unpack_guarded(archive, target.path(), &lower, limits, &mut reserve);
+            let Err(UnpackError::Entry { source, .. }) = &result else { panic!("{result:?}") };
+            assert_eq!(source.kind(), ErrorKind::StorageFull);
+            assert_eq!(fs::metadata(target.path().join("sparse")).map_or(0, |file| file.len()), 0);
+        }
+    }
 }

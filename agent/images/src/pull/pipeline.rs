@@ -1,7 +1,7 @@
 //! Downloads the layers of an image in parallel, and unpacks them in order.
 
 use std::fs::File;
-use std::io::{BufRead, Read};
+use std::io::{self, BufRead, Read};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::image_config::LayerIds;
 use crate::local::{LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
-use crate::unpack::{Expected, UnpackLimits, read_layer, unpack};
+use crate::unpack::{Expected, UnpackLimits, check_cancelled, read_layer, unpack_guarded};
 
 /// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
 const DOWNLOADS_MAX: usize = 4;
@@ -189,8 +189,13 @@ impl Unpacking {
         }
         let lower = store.layer_paths(lower);
         store.create_layer(ids.chain_id, |target| {
+            let mut space = SpaceGuard::new(store);
+            let mut reserve = |bytes: u64| -> io::Result<()> {
+                check_cancelled(cancellation)?;
+                space.take(bytes)
+            };
             let unpack = |archive: &mut dyn BufRead| {
-                unpack(&mut SpaceGuard::new(store).guard(archive), target, &lower, *limits)
+                unpack_guarded(archive, target, &lower, *limits, &mut reserve)
             };
             read_layer(blob, &expected, cancellation, unpack).map_err(failed)
         })

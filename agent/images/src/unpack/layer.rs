@@ -37,6 +37,8 @@ pub(super) struct LayerWriter<'a> {
     /// The directory of the previous entry, which is usually the directory of the next entry too.
     current: Option<Directory>,
     limits: UnpackLimits,
+    /// Receives the approximate disk usage of each write in advance, and may refuse the write.
+    reserve: &'a mut dyn FnMut(u64) -> io::Result<()>,
     entries: u64,
     bytes: u64,
     /// True if a new file may have inherited an ACL from its directory.
@@ -50,6 +52,7 @@ impl<'a> LayerWriter<'a> {
         target: &Path,
         lower: &'a [PathBuf],
         limits: UnpackLimits,
+        reserve: &'a mut dyn FnMut(u64) -> io::Result<()>,
     ) -> Result<LayerWriter<'a>, UnpackError> {
         let root = Path::new("/");
         let mut layer = LayerWriter {
@@ -58,6 +61,7 @@ impl<'a> LayerWriter<'a> {
             view: MergedView::new([lower, &[target.to_owned()]].concat()),
             current: None,
             limits,
+            reserve,
             entries: 0,
             bytes: 0,
             has_default_acls: false,
@@ -198,7 +202,7 @@ impl<'a> LayerWriter<'a> {
         let file = File::from(self.root.replace(parent, name, create)?);
         for extent in extents {
             self.count_bytes(extent.length)?;
-            copy(content, &file, *extent)?;
+            copy(content, &file, *extent, &mut *self.reserve)?;
         }
         // A sparse file may end with a hole.
         if extents.iter().rfind(|extent| extent.length > 0).map_or(0, |last| last.end()) < size {
@@ -247,6 +251,8 @@ impl<'a> LayerWriter<'a> {
         attributes: &Attributes,
         existed: bool,
     ) -> Result<(), Fault> {
+        let xattr_bytes = attributes.xattrs.iter().map(|(name, value)| name.len() + value.len());
+        (self.reserve)(xattr_bytes.sum::<usize>() as u64)?;
         if existed || self.has_default_acls {
             clear_xattrs(file)?;
         }
@@ -254,10 +260,14 @@ impl<'a> LayerWriter<'a> {
         Ok(attributes.apply(file)?)
     }
 
-    fn count_entry(&mut self) -> Result<(), UnpackError> {
+    /// Counts an entry against the limit, and reserves a block for its name and its inode.
+    fn count_entry(&mut self) -> Result<(), Fault> {
         self.entries += 1;
         let limit = self.limits.entries_max;
-        if self.entries > limit { Err(UnpackError::TooManyEntries { limit }) } else { Ok(()) }
+        if self.entries > limit {
+            return Err(UnpackError::TooManyEntries { limit }.into());
+        }
+        Ok((self.reserve)(BLOCK_BYTES)?)
     }
 
     fn count_bytes(&mut self, bytes: u64) -> Result<(), UnpackError> {
@@ -276,7 +286,12 @@ fn inherited_attributes(view: &MergedView, directory: &Path) -> io::Result<Attri
 }
 
 /// Copies one extent (a range of a file that contains data) from the archive to `file`, without an extra buffer.
-fn copy(content: &mut impl BufRead, file: &File, extent: Extent) -> Result<(), Fault> {
+fn copy(
+    content: &mut impl BufRead,
+    file: &File,
+    extent: Extent,
+    reserve: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> Result<(), Fault> {
     let mut offset = extent.offset;
     while offset < extent.end() {
         let buffer = content.fill_buf().map_err(UnpackError::Read)?;
@@ -284,6 +299,7 @@ fn copy(content: &mut impl BufRead, file: &File, extent: Extent) -> Result<(), F
         if length == 0 {
             return Err(UnpackError::Damaged("it ends in the middle of a file").into());
         }
+        reserve(length.next_multiple_of(BLOCK_BYTES))?;
         file.write_all_at(&buffer[..length as usize], offset)?;
         content.consume(length as usize);
         offset += length;

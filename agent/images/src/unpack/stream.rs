@@ -107,7 +107,7 @@ fn check_digest(actual: Digest, expected: Digest) -> Result<(), UnpackError> {
     Err(UnpackError::DigestMismatch { expected: expected.to_string() })
 }
 
-fn check_cancelled(cancellation: &CancellationToken) -> io::Result<()> {
+pub(crate) fn check_cancelled(cancellation: &CancellationToken) -> io::Result<()> {
     if cancellation.is_cancelled() {
         Err(io::Error::other("the image pull was cancelled"))
     } else {
