@@ -39,6 +39,19 @@ fn volume(target: &str, host_path: &str) -> v1::Volume {
     }
 }
 
+/// Regression test: one task made the agent create 100,000 directories, while other launches waited.
+#[test]
+fn refuses_deep_volume_paths() {
+    let info = |target: &str, source: &str| v1::ContainerInfo {
+        volumes: vec![volume(target, source)],
+        ..mesos_info()
+    };
+    let (deepest, too_deep) = ("d/".repeat(32), "d/".repeat(33));
+    ContainerRequest::parse(Some(&info(&deepest, &deepest))).unwrap();
+    assert_refused(&info(&too_deep, "data"), "more than 32 components");
+    assert_refused(&info("data", &too_deep), "more than 32 components");
+}
+
 #[test]
 fn docker_parameters_become_settings() {
     let request = docker(&[

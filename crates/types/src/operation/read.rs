@@ -194,6 +194,10 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
     Ok(volumes)
 }
 
+/// Maximum number of components in a volume's path. The agent creates a directory for each component, while other
+/// launches wait.
+const PATH_COMPONENTS_MAX: usize = 32;
+
 /// Checks that a volume's path is relative and stays inside the sandbox. The error is a phrase that
 /// completes "the path …".
 pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
@@ -208,6 +212,9 @@ pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
     }
     if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
         return Err("has an empty, '.' or '..' component");
+    }
+    if path.split('/').count() > PATH_COMPONENTS_MAX {
+        return Err("has more than 32 components");
     }
     Ok(())
 }
