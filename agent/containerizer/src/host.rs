@@ -5,3 +5,4 @@ pub(crate) mod device_node;
 pub(crate) mod directory_lock;
 pub mod memory;
 pub mod open_directory;
+pub(crate) mod real_path;

@@ -11,6 +11,7 @@ use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
 
 use super::private_paths;
 use crate::host::device_node::{device_at, is_in_device_directory};
+use crate::host::real_path::real_path;
 use crate::isolators::BoxError;
 use crate::sandbox::Owner;
 use crate::shared::Shared;
@@ -117,7 +118,7 @@ impl Sources<'_> {
     fn device(&self, path: &str) -> Result<MountSource, BoxError> {
         // Resolve symbolic links once, and use the resolved path for both the check and the mount. A task could change
         // a link between two lookups.
-        let node = Path::new(path).canonicalize().ok().filter(|node| is_in_device_directory(node));
+        let node = real_path(Path::new(path)).ok().filter(|node| is_in_device_directory(node));
         let node = node.ok_or_else(|| format!("{path} is not a device in /dev"))?;
         let wanted = device_at(&node, Access::default())?;
         let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;

@@ -10,6 +10,8 @@ use mezzo_agent_sys::{FileAccess, with_file_access};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::{Mode, fstat};
 
+use crate::host::real_path::real_path;
+
 /// Files and directories that tasks may mount, with everything below them. The default allows nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedHostPaths(Vec<Entry>);
@@ -79,7 +81,7 @@ impl AllowedHostPaths {
         // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
         // files that the user cannot see.
         named.look_up(&named.path, path, user, ResolveFlag::empty()).map_err(failed)?;
-        let real = path.canonicalize().map_err(failed)?;
+        let real = real_path(path).map_err(failed)?;
         let entries =
             self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
         let (entries, contained): (Vec<_>, Vec<_>) =
@@ -172,6 +174,7 @@ impl fmt::Display for AllowedHostPaths {
 mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+    use std::time::{Duration, Instant};
 
     use mezzo_agent_container::HOST_ID_OF_ROOT;
 
@@ -207,6 +210,27 @@ mod tests {
             .expect("root of an image has root's access");
         resolve(":idmap", "data/link", HOST_ID_OF_ROOT + 1)
             .expect_err("other users of an image do not");
+    }
+
+    /// Regression test: resolving this path took seconds, while other launches waited.
+    #[test]
+    fn resolves_a_chain_of_links_in_a_deep_directory_quickly() {
+        let directory = tempfile::tempdir().unwrap();
+        let deep = directory.path().join("d/".repeat(500));
+        fs::create_dir_all(deep.join("x")).unwrap();
+        for number in 0..30 {
+            let target = format!("{}{}", "x/../".repeat(800), number + 1);
+            symlink(target, deep.join(number.to_string())).unwrap();
+        }
+        symlink(directory.path().join("d"), deep.join("30")).unwrap();
+        let allowed: AllowedHostPaths = directory.path().to_str().unwrap().parse().unwrap();
+
+        let start = Instant::now();
+        for _ in 0..20 {
+            let resolved = allowed.resolve(&deep.join("0"), true, &[], user(0)).unwrap();
+            assert_eq!(resolved.path, directory.path().canonicalize().unwrap().join("d"));
+        }
+        assert!(start.elapsed() < Duration::from_secs(8), "{:?}", start.elapsed());
     }
 
     #[test]
