@@ -61,7 +61,10 @@ impl Sources<'_> {
                 }),
                 VolumeSource::SandboxPath(path) => {
                     read_only |= self.volume_at(path).is_some_and(|(volume, _)| volume.read_only);
-                    self.sandbox_path(path)
+                    self.inode_in_volume(path).and_then(|inode| {
+                        source_inode = inode;
+                        self.sandbox_path(path)
+                    })
                 }
                 VolumeSource::Named(name) => self.named(name),
                 VolumeSource::Device(path) => self.device(path),
@@ -86,8 +89,20 @@ impl Sources<'_> {
     fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
         let config = &self.shared.config;
         let private = if self.request.privileged { Vec::new() } else { private_paths(config) };
-        let user = FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups };
-        Ok(config.allowed_host_paths.resolve(Path::new(path), read_only, &private, user)?)
+        Ok(config.allowed_host_paths.resolve(Path::new(path), read_only, &private, self.user())?)
+    }
+
+    fn user(&self) -> FileAccess<'_> {
+        FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups }
+    }
+
+    /// Checks that the container's user can reach a path of the sandbox that lies in a persistent volume, because the
+    /// launcher opens that path as root. Returns the inode number that was checked, or 0 if no check is needed.
+    fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
+        let Some((volume, rest)) = self.volume_at(path).filter(|_| !self.request.privileged) else {
+            return Ok(0);
+        };
+        Ok(volume.look_up(rest, self.user(), self.request.has_user_namespace())?)
     }
 
     /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume

@@ -9,11 +9,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use mezzo_agent_container::id_in_container;
+use mezzo_agent_sys::{FileAccess, with_file_access};
 use mezzo_proto::v1;
 use mezzo_types::{Resources, validate_container_path};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2, readlinkat};
-use nix::sys::stat::{Mode, mkdirat};
+use nix::sys::stat::{Mode, fstat, mkdirat};
 use nix::unistd::symlinkat;
 
 use super::{VolumeError, place};
@@ -48,6 +50,35 @@ pub(crate) struct PersistentVolume {
     /// Path on the host.
     pub(crate) path: PathBuf,
     pub(crate) read_only: bool,
+}
+
+impl PersistentVolume {
+    /// Returns the inode number of the relative `path` in the volume, if `user` may search the directories above it.
+    /// Follows no symbolic links. Blocks briefly.
+    ///
+    /// A container with a user namespace can choose any of its users, so it may search every directory that they own.
+    pub(crate) fn look_up(
+        &self,
+        path: &Path,
+        user: FileAccess<'_>,
+        has_user_namespace: bool,
+    ) -> io::Result<u64> {
+        let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
+        let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
+        let mut opened = open(&self.path, flags, Mode::empty())?;
+        let mut names = path.iter();
+        while has_user_namespace
+            && id_in_container(fstat(&opened)?.st_uid).is_some()
+            && let Some(name) = names.next()
+        {
+            opened = openat2(&opened, name, how)?;
+        }
+        let rest = names.as_path();
+        if !rest.as_os_str().is_empty() {
+            opened = with_file_access(user, || openat2(&opened, rest, how))??;
+        }
+        Ok(fstat(&opened)?.st_ino)
+    }
 }
 
 /// Makes `owner` the owner of the persistent volumes in `resources`, and returns them. Blocks briefly.
@@ -142,7 +173,9 @@ fn step(directory: impl AsFd, name: &str, owner: Owner) -> io::Result<OwnedFd> {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{PermissionsExt, chown, symlink};
+
+    use mezzo_agent_container::HOST_ID_OF_ROOT;
 
     use super::*;
 
@@ -180,6 +213,31 @@ mod tests {
                 owner,
             )
         }
+    }
+
+    /// Regression test: a task mounted a subdirectory of a shared volume that its user could not enter.
+    #[test]
+    fn path_in_a_volume_needs_permission_to_search_the_directories_above_it() {
+        let rig = Rig::new();
+        let volumes = claim(rig.work.path(), &resources("v", "data", true), NOBODY).unwrap();
+        let volume = &volumes[0];
+        fs::set_permissions(&volume.path, fs::Permissions::from_mode(0o700)).unwrap();
+        fs::create_dir(volume.path.join("open")).unwrap();
+        let inode = fs::metadata(volume.path.join("open")).unwrap().ino();
+        let look_up = |id: u32, has_user_namespace: bool| {
+            let user = FileAccess { uid: id, gid: id, groups: &[] };
+            volume
+                .look_up(Path::new("open"), user, has_user_namespace)
+                .map_err(|error| error.kind())
+        };
+        let denied = Err(io::ErrorKind::PermissionDenied);
+
+        assert_eq!(look_up(NOBODY.uid, false), Ok(inode));
+        assert_eq!(look_up(4001, false), denied);
+        assert_eq!(look_up(HOST_ID_OF_ROOT, true), denied);
+        chown(&volume.path, Some(HOST_ID_OF_ROOT + 999), None).unwrap();
+        assert_eq!(look_up(HOST_ID_OF_ROOT, true), Ok(inode));
+        assert_eq!(look_up(4001, false), denied);
     }
 
     #[test]
