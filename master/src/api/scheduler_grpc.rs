@@ -11,11 +11,11 @@ use mezzo_master_core::{Answer, Refusal, StreamId};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, CallResult, ConnectResponse, call};
 use mezzo_proto::{DecodeError, decoded_size, raw};
-use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES};
 use crate::leader::handle::{Gone, PendingRequest, Subscription};
 
@@ -203,8 +203,7 @@ impl Measured {
         let Measured { seq, bytes, size } = self;
         let busy = |busy: mezzo_http_server::Busy| Status::resource_exhausted(busy.to_string());
         let charge = budget.charge(size).map_err(busy)?;
-        let call = Call::decode(bytes.clone()).map_err(|error| bad(error.into()))?;
-        let task_infos = raw::task_infos(&bytes).map_err(bad)?;
+        let (call, task_infos) = decode_protobuf(&bytes).map_err(bad)?;
         Ok(Received { seq, call, task_infos, charge })
     }
 }

@@ -173,9 +173,7 @@ fn decode(
         Encoding::Protobuf => {
             let size = mezzo_proto::decoded_size::<Call>(bytes).map_err(|error| bad(&error))?;
             let charge = budget.charge(size).map_err(|busy| unavailable(&busy))?;
-            let call =
-                Call::decode(bytes.clone()).map_err(|error| bad(&DecodeError::from(error)))?;
-            let tasks = mezzo_proto::raw::task_infos(bytes).map_err(|error| bad(&error))?;
+            let (call, tasks) = decode_protobuf(bytes).map_err(|error| bad(&error))?;
             (call, tasks, charge)
         }
     };
@@ -183,6 +181,14 @@ fn decode(
         refuse(StatusCode::BAD_REQUEST, format!("Failed to validate scheduler::Call: {error}"))
     })?;
     Ok(decoded)
+}
+
+/// Decodes a call, and returns it with the original bytes of its tasks. Both are copies: a slice of `bytes`, such as the
+/// `data` of an executor, would keep the whole request in memory for as long as the master stores or queues the slice.
+pub(super) fn decode_protobuf(bytes: &Bytes) -> Result<(Call, Vec<Bytes>), DecodeError> {
+    let call = Call::decode(&bytes[..])?;
+    let tasks = mezzo_proto::raw::task_infos(bytes)?;
+    Ok((call, tasks.iter().map(|task| Bytes::copy_from_slice(task)).collect()))
 }
 
 /// Builds the response to SUBSCRIBE: a RecordIO stream of events, with one HTTP chunk per record, until either side
@@ -200,4 +206,33 @@ fn stream(subscription: Subscription, encoding: Encoding) -> Response {
         (header::CACHE_CONTROL.as_str(), "no-store".to_owned()),
     ];
     (StatusCode::OK, headers, Body::from_stream(records)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::v1::TaskInfo;
+    use mezzo_proto::v1::offer::{Operation, operation};
+    use mezzo_proto::v1::scheduler::call;
+
+    use super::*;
+
+    /// Returns an ACCEPT with one task that has `data`.
+    fn accept(data: Vec<u8>) -> Call {
+        let task = TaskInfo { data: Some(data.into()), ..TaskInfo::default() };
+        let launch = Some(operation::Launch { task_infos: vec![task] });
+        let operations = vec![Operation { launch, ..Operation::default() }];
+        Call {
+            accept: Some(call::Accept { operations, ..call::Accept::default() }),
+            ..Call::default()
+        }
+    }
+
+    /// Regression test: one byte of `data` kept a request in memory that was padded to 64 MiB with unknown fields.
+    #[test]
+    fn decoded_call_does_not_keep_request_in_memory() {
+        let request = Bytes::from(accept(vec![7]).encode_to_vec());
+        let (call, tasks) = decode_protobuf(&request).expect("valid");
+        assert!(request.is_unique());
+        assert_eq!((call, tasks.len()), (accept(vec![7]), 1));
+    }
 }
