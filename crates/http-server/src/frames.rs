@@ -54,12 +54,17 @@ pub(crate) struct Frames<B = Incoming> {
 pub(crate) struct Arrived(Arc<Mutex<Charge>>);
 
 impl Arrived {
+    /// Keeps the larger of `charge` and the current reservation. One frame can complete a large message and then small
+    /// messages, and the reader has consumed none of them yet.
     fn hold(&self, charge: Charge) {
-        *lock(&self.0) = charge;
+        let mut current = lock(&self.0);
+        if charge.held() > current.held() {
+            *current = charge;
+        }
     }
 
     pub(crate) fn release(&self) {
-        self.hold(Charge::default());
+        *lock(&self.0) = Charge::default();
     }
 }
 
@@ -262,7 +267,15 @@ mod tests {
 
     #[tokio::test]
     async fn passes_messages_at_any_chunk_size() {
-        let all = [message(0), message(3), message(700_000), message(1), message(800_000)].concat();
+        let all = [
+            message(0),
+            message(3),
+            message(400_000),
+            message(1),
+            message(500_000),
+            message(500_000),
+        ]
+        .concat();
         for size in [1, 5, 1000, all.len()] {
             let pieces = all.chunks(size).map(<[u8]>::to_vec).collect();
             let mut frames = frames(pieces, false);
@@ -337,5 +350,12 @@ mod tests {
             frames.arrived().release();
             Charge::default().grow(&frames.budget, 900_000).await.expect("room");
         }
+    }
+
+    #[tokio::test]
+    async fn large_message_stays_charged_when_small_message_follows() {
+        let mut frames = frames(vec![[message(900_000), message(3)].concat()], true);
+        frames.frame().await.expect("a frame").expect("passes");
+        frames.budget.charge(900_000).expect_err("the reader still has the large message");
     }
 }
