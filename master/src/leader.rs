@@ -312,7 +312,7 @@ impl<L: Log> Leader<L> {
                 }
                 input
             }
-            Message::Stream { stream, events, first } => {
+            Message::Stream { stream, events, first, .. } => {
                 self.streams.insert(stream, events);
                 first
             }
@@ -320,7 +320,7 @@ impl<L: Log> Leader<L> {
                 self.links.insert(link, messages);
                 return;
             }
-            Message::Request { request, answer, input } => {
+            Message::Request { request, answer, input, .. } => {
                 self.requests.insert(request, answer);
                 input
             }

@@ -32,6 +32,7 @@ impl Audited {
     /// Like [`new`](Self::new), for a principal without an HTTP request.
     pub fn by(principal: Option<&str>, mut order: String) -> Self {
         order.truncate(truncated(&order).len());
+        order.shrink_to_fit();
         let principal = truncated(principal.unwrap_or("-")).to_owned();
         Self { principal, order, is_noted: false }
     }

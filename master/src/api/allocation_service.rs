@@ -11,7 +11,7 @@ use mezzo_types::{Now, ResourceName, Scalar};
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use super::operator_grpc::status;
+use super::operator_grpc::{exhausted, status};
 use super::scheduler_grpc::unavailable;
 
 #[derive(Debug, Clone)]
@@ -32,6 +32,7 @@ impl Allocation for Api {
         request: Request<ExplainRequest>,
     ) -> Result<Response<ExplainResponse>, Status> {
         let caller = Caller::of(request.extensions());
+        let handle = self.context.handle_for(request.get_ref()).map_err(exhausted)?;
         let subject = match request.into_inner().subject {
             Some(wire::explain_request::Subject::FrameworkId(id)) => Subject::Framework(id.into()),
             Some(wire::explain_request::Subject::Role(role)) => Subject::Role(role),
@@ -52,7 +53,7 @@ impl Allocation for Api {
                 hidden.objects()
             )));
         }
-        let answer = self.context.handle.explain(subject).await.map_err(unavailable)?;
+        let answer = handle.explain(subject).await.map_err(unavailable)?;
         self.context.handle.confirm().await.map_err(unavailable)?;
         match answer {
             Ok(Answer::Explanation(now, explanation)) => {

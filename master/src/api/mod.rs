@@ -26,9 +26,9 @@ pub(crate) mod stream_names;
 
 use std::sync::Arc;
 
-use mezzo_http_server::{Budget, Limits};
-use mezzo_proto::v1;
+use mezzo_http_server::{Budget, Busy, Limits};
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
 use mezzo_telemetry::Metrics;
 
@@ -80,6 +80,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Reserves the memory of a decoded request in the budget. Returns the handle with which to send that request to
+    /// the leader loop.
+    fn handle_for(&self, request: &impl Required) -> Result<Handle, Busy> {
+        Ok(self.handle.charged(self.budget.charge(memory_of(request))?))
+    }
+
     /// Rejects a new framework while the disk is full, because the framework would have to be persisted.
     fn may_subscribe(&self, call: &Call) -> Result<(), Shortage> {
         let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);

@@ -1,13 +1,14 @@
 //! The operator API over gRPC: the calls of the HTTP API, plus Mezzo's extensions.
 
 use mezzo_access::{Audited, Caller};
+use mezzo_http_server::Busy;
 use mezzo_master_core::Answer;
-use mezzo_proto::json;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{
     Call, Event, IssueAgentTokenRequest, IssueAgentTokenResponse, KillTaskRequest,
     KillTaskResponse, Response as OperatorResponse, SubscribeRequest,
 };
+use mezzo_proto::{json, v1};
 use mezzo_types::{FrameworkId, TaskId};
 use tonic::{Request, Response, Status};
 
@@ -64,14 +65,15 @@ impl Operator for Api {
     ) -> Result<Response<KillTaskResponse>, Status> {
         let caller = Caller::of(request.extensions());
         let request = request.into_inner();
+        let handle = self.context.handle_for(&request).map_err(exhausted)?;
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
+        // The audit log keeps only the beginning, and JSON can be six times as large as the id.
+        let logged = v1::TaskId { value: task.value.chars().take(1000).collect() };
+        let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&logged)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
-        let result = self
-            .context
-            .handle
+        let result = handle
             .kill_task(caller.principal(), framework, TaskId::from(&task), request.kill_policy)
             .await
             .map_err(unavailable)?;
@@ -109,6 +111,11 @@ impl Operator for Api {
         })?;
         Ok(Response::new(IssueAgentTokenResponse { token }))
     }
+}
+
+/// Returns the status for a request that does not fit into the memory budget.
+pub(super) fn exhausted(busy: Busy) -> Status {
+    Status::resource_exhausted(busy.to_string())
 }
 
 /// Converts an HTTP status code to a gRPC status.

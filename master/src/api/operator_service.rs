@@ -100,14 +100,14 @@ where
         let context = self.context.clone();
         match request.uri().path() {
             INVOKE => async move {
-                let codec = CheckedCodec::<Encoded, Call>::default();
+                let codec = CheckedCodec::<Encoded, Bytes>::default();
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.unary(Invoke(context), request).await)
             }
             .boxed(),
             LIST => async move {
-                let codec = CheckedCodec::<Encoded, Call>::default();
+                let codec = CheckedCodec::<Encoded, Bytes>::default();
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.server_streaming(List(context), request).await)
@@ -125,17 +125,23 @@ where
     }
 }
 
+/// Decodes a call in its handler. tonic would decode the call before the request waits for a response slot of its
+/// connection, and no budget would count the decoded call during that wait.
+fn decode_call(message: Bytes) -> Result<Call, Status> {
+    mezzo_proto::grpc::decode(&message).map(reads::without_unused_fields)
+}
+
 struct Invoke(Context);
 
-impl UnaryService<Call> for Invoke {
+impl UnaryService<Bytes> for Invoke {
     type Response = Encoded;
     type Future = BoxFuture<'static, Result<tonic::Response<Encoded>, Status>>;
 
-    fn call(&mut self, request: tonic::Request<Call>) -> Self::Future {
+    fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let context = self.0.clone();
         async move {
             let caller = Caller::of(request.extensions());
-            let call = request.into_inner();
+            let call = decode_call(request.into_inner())?;
             if let Some(read) = reads::read_of(&call) {
                 let make = move |view: &crate::view::View| {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
@@ -155,16 +161,17 @@ impl UnaryService<Call> for Invoke {
 
 struct List(Context);
 
-impl ServerStreamingService<Call> for List {
+impl ServerStreamingService<Bytes> for List {
     type Response = Encoded;
     type ResponseStream = Messages;
     type Future = BoxFuture<'static, Result<tonic::Response<Messages>, Status>>;
 
-    fn call(&mut self, request: tonic::Request<Call>) -> Self::Future {
+    fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let context = self.0.clone();
         let caller = Caller::of(request.extensions());
         async move {
-            let (_, extensions, call) = request.into_parts();
+            let (_, extensions, message) = request.into_parts();
+            let call = decode_call(message)?;
             let Some(read) = reads::read_of(&call) else {
                 let name = call.r#type().as_str_name();
                 return Err(Status::invalid_argument(format!(

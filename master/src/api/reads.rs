@@ -28,6 +28,15 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
     })
 }
 
+/// Reduces a state read or SUBSCRIBE to its type. These calls use no other field, and no budget counts them while they
+/// wait for their turn.
+pub(super) fn without_unused_fields(call: Call) -> Call {
+    match read_of(&call).is_some() || call.r#type() == Type::Subscribe {
+        true => Call { r#type: call.r#type, ..Call::default() },
+        false => call,
+    }
+}
+
 /// Returns a snapshot for `read`, filtered by the caller's permissions.
 pub(crate) fn snapshot(view: &View, caller: &Caller, read: Read) -> Snapshot {
     let all = match read {
@@ -127,4 +136,24 @@ pub(crate) async fn begin(
             (watch, first)
         })
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::operator::decode;
+
+    #[test]
+    fn state_read_keeps_only_its_type() {
+        for (kind, is_kept) in
+            [("GET_STATE", false), ("SUBSCRIBE", false), ("STOP_MAINTENANCE", true)]
+        {
+            let body = format!(r#"{{"type":"{kind}","stop_maintenance":{{"machines":[{{}}]}}}}"#);
+            let call = decode(Encoding::Json, &Bytes::from(body)).expect("valid");
+            assert_eq!(
+                (call.r#type().as_str_name(), call.stop_maintenance.is_some()),
+                (kind, is_kept)
+            );
+        }
+    }
 }

@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES};
-use crate::leader::handle::{Gone, PendingRequest, Subscription};
+use crate::leader::handle::{Gone, Handle, PendingRequest, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
 /// reading calls from that client.
@@ -55,7 +55,7 @@ impl Api {
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
-        let Received { seq, call, .. } = measure(&first)?.decode(&self.context.budget)?;
+        let Received { seq, call, charge, .. } = measure(&first)?.decode(&self.context.budget)?;
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
@@ -64,7 +64,7 @@ impl Api {
         })?;
         let shortage = self.context.may_subscribe(&call);
         shortage.map_err(|shortage| Status::unavailable(shortage.to_string()))?;
-        let handle = &self.context.handle;
+        let handle = self.context.handle.charged(charge);
         let subscription = handle.subscribe(call, principal).await.map_err(unavailable)?;
         let stream = subscription.stream;
         let (results, receiver) = mpsc::channel(CALLS_MAX);
@@ -81,7 +81,8 @@ impl Api {
 struct Pending {
     seq: u64,
     begun: PendingRequest,
-    held: (Charge, OwnedSemaphorePermit),
+    /// Holds the call's share of the request budget, and of [`CALLS_KIB`].
+    held: (Handle, OwnedSemaphorePermit),
     /// The place of the result among the client's unread results.
     slot: mpsc::OwnedPermit<CallResult>,
 }
@@ -160,9 +161,10 @@ async fn read_calls(
             slot.send(failure(seq, 400, &message));
             continue;
         }
-        let begun = api.context.handle.begin_call(Some(stream), call, task_infos).await;
+        let handle = api.context.handle.charged(charge);
+        let begun = handle.begin_call(Some(stream), call, task_infos).await;
         let Ok(begun) = begun else { return };
-        let held = (charge, room_taken);
+        let held = (handle, room_taken);
         if pending.send(Pending { seq, begun, held, slot }).await.is_err() {
             return;
         }

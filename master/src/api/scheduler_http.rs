@@ -106,7 +106,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let received = receive(&context, &headers, body).await?;
     let budget = context.budget.clone();
     let decoded = received.parse(move |body| decode(&budget, encoding, &body)).await;
-    let (call, task_infos, _charge) = decoded?;
+    let (call, task_infos, charge) = decoded?;
+    let handle = context.handle.charged(charge);
     let stream_name = headers.get(STREAM_ID).map(|v| String::from_utf8_lossy(v.as_bytes()));
     if call.r#type == Some(Type::Subscribe as i32) {
         let accepted = Encoding::accepted(&headers)?;
@@ -118,15 +119,14 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
         }
         context.may_subscribe(&call).map_err(|shortage| unavailable(&shortage))?;
         let subscription =
-            context.handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
+            handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(stream(subscription, accepted));
     }
     // Mesos checks `Accept` for this call too, although its response no longer has a body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }
-    let result = context
-        .handle
+    let result = handle
         .call_named(stream_name.as_deref(), principal.as_deref(), call, task_infos)
         .await
         .map_err(|gone| unavailable(&gone))?;
@@ -168,7 +168,8 @@ fn decode(
     let decoded = match encoding {
         Encoding::Json => {
             let call = json::from_slice::<Call>(bytes).map_err(|error| bad(&error))?;
-            (call, Vec::new(), Charge::default())
+            let charge = budget.charge(mezzo_proto::memory_of(&call));
+            (call, Vec::new(), charge.map_err(|busy| unavailable(&busy))?)
         }
         Encoding::Protobuf => {
             let size = mezzo_proto::decoded_size::<Call>(bytes).map_err(|error| bad(&error))?;
@@ -234,5 +235,12 @@ mod tests {
         let (call, tasks) = decode_protobuf(&request).expect("valid");
         assert!(request.is_unique());
         assert_eq!((call, tasks.len()), (accept(vec![7]), 1));
+    }
+
+    #[test]
+    fn json_call_needs_memory_of_budget() {
+        let request = Bytes::from(json::to_vec(&accept(vec![7; 100_000])));
+        let refused = decode(&Budget::new(0), Encoding::Json, &request).expect_err("no memory");
+        assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use mezzo_http_server::Charge;
 use mezzo_master_allocator::Subject;
 use mezzo_master_core::{Answer, Input, LinkId, OperatorCommand, Refusal, RequestId, StreamId};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
@@ -24,7 +25,8 @@ pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
 
-/// A message to the leader loop: an input for the core, a reply channel, or both.
+/// A message to the leader loop: an input for the core, a reply channel, or both. `charge` reserves the memory of
+/// the input in the request budget, also after the caller has disconnected.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
@@ -32,6 +34,7 @@ pub(crate) enum Message {
         stream: StreamId,
         events: queue::Sender<Event>,
         first: Input,
+        charge: Option<Arc<Charge>>,
     },
     Link {
         link: LinkId,
@@ -41,6 +44,7 @@ pub(crate) enum Message {
         request: RequestId,
         answer: oneshot::Sender<Result<Answer, Refusal>>,
         input: Input,
+        charge: Option<Arc<Charge>>,
     },
     /// Asks for a linearizable read. The loop replies once all changes in the view are committed and a quorum has
     /// confirmed the leadership.
@@ -94,6 +98,8 @@ pub(crate) struct Handle {
     in_turn: Arc<AtomicUsize>,
     next_id: Arc<AtomicU64>,
     names: StreamNames,
+    /// See [`Handle::charged`].
+    charge: Option<Arc<Charge>>,
 }
 
 impl Handle {
@@ -104,7 +110,16 @@ impl Handle {
         let next_id = Arc::new(AtomicU64::new(1));
         let in_turn = Arc::new(AtomicUsize::new(0));
         let inbox = Inbox::new(of_calls, of_agents, Arc::clone(&in_turn));
-        (Self { calls, agents, in_turn, next_id, names: StreamNames::default() }, inbox)
+        (
+            Self { calls, agents, in_turn, next_id, names: StreamNames::default(), charge: None },
+            inbox,
+        )
+    }
+
+    /// Returns a handle for one call, whose memory `charge` reserves. The reservation lasts until the handle is dropped and
+    /// the leader loop has handled the call.
+    pub(crate) fn charged(&self, charge: Charge) -> Self {
+        Self { charge: Some(Arc::new(charge)), ..self.clone() }
     }
 
     /// Returns an observer of the input queues, for metrics.
@@ -130,9 +145,11 @@ impl Handle {
         let (events, receiver) = queue(STREAM_QUEUE);
         let opened_by = principal.clone();
         let first = Input::Subscribe { stream, call: Box::new(call), principal };
-        self.calls.send(Message::Stream { stream, events, first }).await.map_err(|_| Gone)?;
+        let message = Message::Stream { stream, events, first, charge: self.charge.clone() };
+        self.calls.send(message).await.map_err(|_| Gone)?;
         let name = self.names.add(stream, opened_by);
-        Ok(Subscription { stream, name, events: receiver, handle: self.clone() })
+        let handle = Self { charge: None, ..self.clone() };
+        Ok(Subscription { stream, name, events: receiver, handle })
     }
 
     /// Carries out a call on the subscription named by a `Mesos-Stream-Id`, which the same principal must have opened.
@@ -248,7 +265,8 @@ impl Handle {
     async fn begin(&self, input: impl FnOnce(RequestId) -> Input) -> Result<PendingRequest, Gone> {
         let request = RequestId(self.id());
         let (answer, receiver) = oneshot::channel();
-        let message = Message::Request { request, answer, input: input(request) };
+        let charge = self.charge.clone();
+        let message = Message::Request { request, answer, input: input(request), charge };
         self.calls.send(message).await.map_err(|_| Gone)?;
         Ok(PendingRequest(receiver))
     }
@@ -319,5 +337,23 @@ impl LinkSender {
 impl Drop for LinkSender {
     fn drop(&mut self) {
         Handle::send_later(&self.handle.agents, Input::LinkClosed { link: self.link });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_http_server::Budget;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn queued_calls_stay_charged_until_loop_takes_them() {
+        let ((handle, mut inbox), budget) = (Handle::new(), Budget::new(1 << 20));
+        let charged = || handle.charged(budget.charge(400_000).expect("room"));
+        let _subscription = charged().subscribe(Call::default(), None).await.expect("queued");
+        drop(charged().begin_call(None, Call::default(), Vec::new()).await.expect("queued"));
+        budget.charge(400_000).expect_err("both calls are waiting");
+        while inbox.try_recv().is_some() {}
+        budget.charge(1 << 20).expect("the open subscription holds no memory");
     }
 }

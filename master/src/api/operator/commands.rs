@@ -8,17 +8,15 @@ use mezzo_proto::v1::master::call::{DrainAgent, Type};
 use mezzo_types::{AgentId, FrameworkId};
 
 use super::{CallError, missing, not_answered};
-use crate::api::Context;
-use crate::leader::handle::Gone;
+use crate::leader::handle::{Gone, Handle};
 
 /// Executes a call that changes the cluster.
 pub(super) async fn carry_out(
-    context: &Context,
+    handle: &Handle,
     caller: &Caller,
     kind: Type,
     call: Call,
 ) -> Result<(), CallError> {
-    let handle = &context.handle;
     match kind {
         Type::Teardown => {
             let teardown = call.teardown.ok_or_else(|| missing("teardown"))?;

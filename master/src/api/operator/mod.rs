@@ -104,10 +104,11 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
 }
 
 pub(super) fn decode(encoding: Encoding, body: &Bytes) -> Result<Call, String> {
-    match encoding {
+    let call = match encoding {
         Encoding::Json => json::from_slice(body).map_err(|error| error.to_string()),
         Encoding::Protobuf => mezzo_proto::decode_checked(body).map_err(|error| error.to_string()),
-    }
+    };
+    call.map(state_reads::without_unused_fields)
 }
 
 /// Executes a call; `None` means success without a response body. Calls that change state are audited, even if
@@ -152,6 +153,8 @@ async fn carry_out(
     if let Some(refusal) = files::refusal(&call) {
         return Err(refusal);
     }
+    let handle = context.handle_for(&call);
+    let handle = handle.map_err(|busy| CallError { code: 503, message: busy.to_string() })?;
     let number = call.r#type.unwrap_or_default();
     let kind = Type::try_from(number).unwrap_or(Type::Unknown);
     let mut response = match kind {
@@ -182,7 +185,7 @@ async fn carry_out(
         | Type::DrainAgent
         | Type::DeactivateAgent
         | Type::ReactivateAgent => {
-            commands::carry_out(context, caller, kind, call).await?;
+            commands::carry_out(&handle, caller, kind, call).await?;
             return Ok(None);
         }
         Type::ReserveResources
@@ -193,7 +196,7 @@ async fn carry_out(
         | Type::ShrinkVolume => {
             let (agent, operation) = reservations::operation_of(call)?;
             let agent = AgentId::from(&agent);
-            commands::done(context.handle.operate(agent, operation, caller.principal()).await)?;
+            commands::done(handle.operate(agent, operation, caller.principal()).await)?;
             return Ok(None);
         }
         Type::Unknown => return Err(unknown(&call).unwrap_or_else(|| missing("type"))),

@@ -207,7 +207,7 @@ impl World {
         let (kind, body) = SCHEDULER_CALLS[0];
         let call = Box::new(self.scheduler_call(kind, body));
         let first = Input::Subscribe { stream, call, principal: None };
-        self.take(Message::Stream { stream, events, first });
+        self.take(Message::Stream { stream, events, first, charge: None });
     }
 
     /// Passes a message to the loop and commits the resulting entries immediately.
@@ -245,7 +245,7 @@ impl World {
     fn ask(&mut self, input: impl FnOnce(RequestId) -> Input) {
         let request = RequestId(77);
         let (answer, answered) = oneshot::channel();
-        self.take(Message::Request { request, answer, input: input(request) });
+        self.take(Message::Request { request, answer, input: input(request), charge: None });
         // Any reply will do: whether the request is rejected depends on which field is huge.
         let _ = answered.now_or_never().expect("is answered").expect("is answered");
     }
@@ -446,7 +446,7 @@ fn leader_survives_oversized_scheduler_calls() {
                 let (events, _received) = queue::queue(queue::QueueLimits::messages(100));
                 let stream = StreamId(3);
                 let first = Input::Subscribe { stream, call, principal: None };
-                world.take(Message::Stream { stream, events, first });
+                world.take(Message::Stream { stream, events, first, charge: None });
             } else {
                 let stream = Some(world.stream);
                 let task_infos = raw::task_infos(&bytes).expect("valid");
