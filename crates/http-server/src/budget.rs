@@ -75,6 +75,11 @@ impl Budget {
 }
 
 impl Charge {
+    /// Returns the size of a small request, which the budget does not count; 0 for a large request.
+    pub fn uncounted(&self) -> usize {
+        if self.pages.is_none() { self.bytes } else { 0 }
+    }
+
     /// Returns the number of bytes that this charge reserves.
     pub(crate) fn held(&self) -> usize {
         self.pages.as_ref().map_or(0, |pages| pages.num_permits() * PAGE)

@@ -9,11 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mezzo_master_core::{Input, StreamId};
+use mezzo_master_core::{Input, Refusal, StreamId};
 use tokio::sync::mpsc;
 
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
+
+/// Maximum memory of one caller's waiting calls, in addition to the large calls that the request budget counts. A call
+/// stays queued if its client disconnects, so the number of connections does not limit the number of calls.
+const CALLER_BYTES_MAX: usize = 256 << 20;
+/// Estimated memory of a waiting call without its content.
+const CALL_BYTES: usize = 1024;
 
 /// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -31,9 +37,10 @@ pub(crate) struct Inbox {
     calls: mpsc::Receiver<Message>,
     agents: mpsc::Receiver<Message>,
     agents_next: bool,
-    /// Waiting messages of frameworks and operators. Callers wait for the answer to each message, so the number of
-    /// callers bounds the length.
+    /// Waiting messages of frameworks and operators.
     fair_queue: FairQueue<Caller, Message>,
+    /// Memory of each caller's calls in `fair_queue`; see [`CALLER_BYTES_MAX`].
+    waiting_bytes: HashMap<Caller, usize>,
     /// Number of messages in `fair_queue`, for the metrics.
     in_turn: Arc<AtomicUsize>,
     /// The caller that opened each framework stream.
@@ -48,8 +55,18 @@ impl Inbox {
         agents: mpsc::Receiver<Message>,
         in_turn: Arc<AtomicUsize>,
     ) -> Self {
-        let (fair_queue, streams) = (FairQueue::default(), HashMap::new());
-        Self { calls, agents, agents_next: false, fair_queue, in_turn, streams, last: None }
+        let (fair_queue, waiting_bytes, streams) =
+            (FairQueue::default(), HashMap::new(), HashMap::new());
+        Self {
+            calls,
+            agents,
+            agents_next: false,
+            fair_queue,
+            waiting_bytes,
+            in_turn,
+            streams,
+            last: None,
+        }
     }
 
     /// Returns the next message, alternating between agents and other senders, or `None` once all handles are
@@ -99,12 +116,26 @@ impl Inbox {
     fn next_call(&mut self) -> Option<Message> {
         let (caller, message) = self.fair_queue.pop()?;
         self.in_turn.fetch_sub(1, Ordering::Relaxed);
+        if let Some(waiting) = self.waiting_bytes.get_mut(&caller) {
+            *waiting -= bytes_of(&message);
+            if *waiting == 0 {
+                self.waiting_bytes.remove(&caller);
+            }
+        }
         self.last = Some(caller);
         Some(message)
     }
 
+    /// Queues a message, or refuses it if its caller has too many waiting calls. Never refuses while the queue is empty.
     fn file(&mut self, message: Message) {
-        let caller = self.caller_of(&message);
+        let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
+        if bytes > 0 {
+            let waiting = self.waiting_bytes.entry(caller.clone()).or_default();
+            if *waiting >= CALLER_BYTES_MAX {
+                return refuse(message);
+            }
+            *waiting += bytes;
+        }
         match &message {
             Message::Stream { stream, .. } => drop(self.streams.insert(*stream, caller.clone())),
             Message::Input(Input::StreamClosed { stream }) => drop(self.streams.remove(stream)),
@@ -138,5 +169,60 @@ impl Inbox {
             | Input::Operate { principal, .. } => of_principal(principal).unwrap_or(Caller::Others),
             _ => Caller::Others,
         }
+    }
+}
+
+/// Returns the memory that a message adds to its caller's waiting calls; 0 for a message that must not be refused.
+fn bytes_of(message: &Message) -> usize {
+    match message {
+        Message::Request { charge, .. } | Message::Stream { charge, .. } => {
+            CALL_BYTES + charge.as_ref().map_or(0, |charge| charge.uncounted())
+        }
+        Message::Input(_) | Message::Link { .. } | Message::Confirm(_) => 0,
+    }
+}
+
+/// Answers a request with 503. The stream of a SUBSCRIBE ends when its message is dropped, and the framework retries.
+fn refuse(message: Message) {
+    if let Message::Request { answer, .. } = message {
+        let reason = "too many calls of this principal are waiting; try again".to_owned();
+        // The caller may have disconnected.
+        answer.send(Err(Refusal::Unavailable(reason))).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_http_server::{Budget, FREE_BYTES};
+    use mezzo_master_core::RequestId;
+    use mezzo_proto::v1;
+    use mezzo_types::FrameworkId;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::leader::handle::Handle;
+
+    #[test]
+    fn refuses_only_principal_with_too_many_waiting_calls() {
+        let (_handle, mut inbox) = Handle::new();
+        let charge = Arc::new(Budget::new(0).charge(FREE_BYTES).expect("a small request"));
+        let mut is_refused = |principal: &str| {
+            let (request, principal) = (RequestId(1), Some(principal.to_owned()));
+            let framework = FrameworkId::from(&v1::FrameworkId { value: "f".to_owned() });
+            let input = Input::Teardown { request, principal, framework };
+            let (answer, mut answered) = oneshot::channel();
+            inbox.file(Message::Request {
+                request,
+                answer,
+                input,
+                charge: Some(Arc::clone(&charge)),
+            });
+            answered.try_recv().is_ok()
+        };
+        let queued = (0..5000).filter(|_| !is_refused("greedy")).count();
+        assert_eq!(queued, CALLER_BYTES_MAX.div_ceil(CALL_BYTES + FREE_BYTES));
+        assert!(!is_refused("modest"));
+        while inbox.try_recv().is_some() {}
+        assert!(inbox.waiting_bytes.is_empty());
     }
 }
