@@ -21,6 +21,7 @@
 //! | `arrival` | timeouts and memory of incomplete bodies |
 //! | `frames` | timeouts and memory of gRPC messages |
 //! | `messages` | reading long-lived gRPC streams |
+//! | `outgoing_messages` | writing long-lived gRPC streams |
 //! | `budget` | memory shared by large requests and responses |
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread` | the memory limit for unread responses |
@@ -50,6 +51,7 @@ mod log_toggle;
 mod messages;
 mod metered_socket;
 mod open_files;
+mod outgoing_messages;
 mod page_flags;
 mod query;
 mod requests;
@@ -72,6 +74,7 @@ pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_toggle::parse_log_toggle;
 pub use messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
 pub use open_files::{Share, connections_beside, open_files_at_start, raise_open_files};
+pub use outgoing_messages::{attach_messages, send_messages};
 pub use page_flags::PageFlags;
 pub use query::{percent_decoded, query_value};
 pub use serve::serve;

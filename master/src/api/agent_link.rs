@@ -5,7 +5,7 @@ use std::pin::Pin;
 use futures::stream::Stream;
 use mezzo_access::{Audited, Caller, may_log_refusal};
 use mezzo_authorization::Action;
-use mezzo_http_server::Messages;
+use mezzo_http_server::{Messages, send_messages};
 use mezzo_proto::grpc::decode;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, master_to_agent};
@@ -55,7 +55,7 @@ impl AgentLink for Api {
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
             Some((outgoing.next().await?, outgoing))
         });
-        Ok(Response::new(Box::pin(messages)))
+        Ok(send_messages(messages))
     }
 }
 

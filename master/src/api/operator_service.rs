@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use http::{Request, Response};
 use mezzo_access::Caller;
-use mezzo_http_server::AnswerMemory;
+use mezzo_http_server::{AnswerMemory, send_messages};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
 use mezzo_proto::v1::master::{Call, SubscribeRequest};
@@ -237,7 +237,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
                     }
                 }
             });
-            Ok(tonic::Response::new(Box::pin(events) as Messages))
+            Ok(send_messages(events))
         }
         .boxed()
     }

@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::known_endpoint;
-use mezzo_http_server::{SMALL_MESSAGE_BYTES, detach_messages};
+use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
@@ -74,6 +74,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .prepare()
         .into_axum_router()
         .layer(axum::middleware::map_request(detach_messages))
+        .layer(axum::middleware::map_response(attach_messages))
         .fallback(fallback)
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, Charge, Messages};
+use mezzo_http_server::{Budget, Charge, Messages, send_messages};
 use mezzo_master_core::{Answer, Refusal, StreamId};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, CallResult, ConnectResponse, call};
@@ -73,7 +73,7 @@ impl Api {
         taken.map_err(|error| Status::internal(error.to_string()))?;
         let (ended, over) = oneshot::channel();
         tokio::spawn(read_calls(calls, self.clone(), stream, over, results));
-        Ok(Response::new(responses(subscription, ended, receiver)))
+        Ok(send_messages(responses(subscription, ended, receiver)))
     }
 }
 
