@@ -414,6 +414,7 @@ impl<L: Log> Leader<L> {
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }
+        self.audit.settled();
         if urgent || self.gathered.len() >= REMOVALS_MAX {
             self.gathered_due = Some(Instant::now());
         } else if !self.gathered.is_empty() && self.gathered_due.is_none() {

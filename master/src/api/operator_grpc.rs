@@ -13,7 +13,7 @@ use mezzo_types::{FrameworkId, TaskId};
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use super::operator::invoke;
+use super::operator::{invoke, uninterrupted};
 use super::scheduler_grpc::unavailable;
 
 #[derive(Debug, Clone)]
@@ -73,11 +73,15 @@ impl Operator for Api {
         let logged = v1::TaskId { value: task.value.chars().take(1000).collect() };
         let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&logged)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
-        let result = handle
-            .kill_task(caller.principal(), framework, TaskId::from(&task), request.kill_policy)
-            .await
-            .map_err(unavailable)?;
-        order.ended(&result);
+        let (task, policy) = (TaskId::from(&task), request.kill_policy);
+        let audited = async move {
+            let result = handle.kill_task(caller.principal(), framework, task, policy).await;
+            if let Ok(outcome) = &result {
+                order.ended(outcome);
+            }
+            result
+        };
+        let result = uninterrupted(audited).await.map_err(unavailable)?;
         match result {
             Ok(Answer::Killing { framework, agent }) => Ok(Response::new(KillTaskResponse {
                 framework_id: Some((&framework).into()),

@@ -15,6 +15,8 @@ use prost::Message as _;
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, Audited>,
+    /// Streams in `subscribing` that have closed. The effects of the current round still show their outcome.
+    closed: Vec<StreamId>,
 }
 
 impl Audit {
@@ -28,7 +30,9 @@ impl Audit {
                 let principal = principal.as_deref().or(claimed);
                 self.subscribing.insert(*stream, Audited::by(principal, subscription(call)));
             }
-            Input::StreamClosed { stream } => drop(self.subscribing.remove(stream)),
+            Input::StreamClosed { stream } if self.subscribing.contains_key(stream) => {
+                self.closed.push(*stream);
+            }
             _ => {}
         }
     }
@@ -42,6 +46,13 @@ impl Audit {
                 launched(message);
             }
             _ => {}
+        }
+    }
+
+    /// Forgets the subscriptions whose streams have closed. Call this after all pending effects of the core.
+    pub(crate) fn settled(&mut self) {
+        for stream in self.closed.drain(..) {
+            self.subscribing.remove(&stream);
         }
     }
 
@@ -86,5 +97,21 @@ fn launched(message: &MasterToAgent) {
             run.task_infos.iter().for_each(|task| note(&run.framework_info, task));
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a refused framework that disconnected at once was logged as interrupted, without a rate limit.
+    #[test]
+    fn closed_subscription_waits_for_its_outcome() {
+        let (mut audit, stream) = (Audit::default(), StreamId(1));
+        audit.input(&Input::Subscribe { stream, call: Box::default(), principal: None });
+        audit.input(&Input::StreamClosed { stream });
+        assert!(audit.subscribing.contains_key(&stream));
+        audit.settled();
+        assert!(audit.subscribing.is_empty());
     }
 }

@@ -26,6 +26,7 @@ use mezzo_proto::v1::master::response;
 use mezzo_proto::v1::master::{Call, Response as OperatorResponse};
 use mezzo_types::AgentId;
 use prost::Message;
+use tokio::task::JoinError;
 
 use super::scheduler_http::{Encoding, receive, refuse, unavailable};
 use super::{Context, files, reads as state_reads, reservations};
@@ -118,15 +119,30 @@ pub(crate) async fn invoke(
     call: Call,
     caller: &Caller,
 ) -> Result<Option<OperatorResponse>, CallError> {
-    let order = is_command(call.r#type()).then(|| Audited::new(caller, for_audit(&call)));
-    let outcome = match permissions::check(caller, &call) {
-        Ok(()) => carry_out(context, call, caller).await,
-        Err(denied) => Err(CallError { code: 403, message: denied.to_string() }),
-    };
-    if let Some(order) = order {
-        order.ended(&outcome);
+    if !is_command(call.r#type()) {
+        return carry_out(context, call, caller).await;
     }
-    outcome
+    let order = Audited::new(caller, for_audit(&call));
+    let (context, caller) = (context.clone(), caller.clone());
+    let audited = async move {
+        let outcome = carry_out(&context, call, &caller).await;
+        order.ended(&outcome);
+        outcome
+    };
+    uninterrupted(audited).await
+}
+
+/// Runs an audited request to its end, even if the client disconnects. Otherwise a client could fill the log with
+/// interrupted requests. Those lines must not be rate-limited, because an interrupted request may have been carried out.
+pub(super) async fn uninterrupted<T: Send + 'static>(
+    request: impl Future<Output = T> + Send + 'static,
+) -> T {
+    match tokio::spawn(request).await.map_err(JoinError::try_into_panic) {
+        Ok(outcome) => outcome,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, so no response is needed.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }
 
 /// Describes a call for the audit log. A large call is described only by its type and size, because its JSON can be six
@@ -150,6 +166,8 @@ async fn carry_out(
     call: Call,
     caller: &Caller,
 ) -> Result<Option<OperatorResponse>, CallError> {
+    let allowed = permissions::check(caller, &call);
+    allowed.map_err(|denied| CallError { code: 403, message: denied.to_string() })?;
     if let Some(refusal) = files::refusal(&call) {
         return Err(refusal);
     }
@@ -219,4 +237,19 @@ fn missing(field: &str) -> CallError {
 fn not_answered(kind: Type) -> CallError {
     let message = format!("call {} is not supported by this version of Mezzo", kind.as_str_name());
     CallError { code: 501, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn audited_request_ends_after_client_disconnects() {
+        let (end, ended) = oneshot::channel();
+        assert!(uninterrupted(async move { end.send(()) }).now_or_never().is_none());
+        ended.await.expect("the request ran to its end");
+    }
 }
