@@ -36,6 +36,9 @@ const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
 /// cluster.
 const KEPT_BATCHES: usize = 1024;
+/// A subscriber takes no further batch at once after this many bytes. The events that it has taken stay in memory until
+/// its client reads them, even if the shared buffer has dropped them.
+const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 /// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is sent as a single HTTP
@@ -355,8 +358,12 @@ impl Watch {
             let from = kept.batches.partition_point(|batch| batch.end() <= self.next);
             kept.batches.range(from..).cloned().collect()
         };
-        let mut pieces = Vec::new();
+        let (mut pieces, mut taken_bytes) = (Vec::new(), 0);
         for batch in batches {
+            if taken_bytes >= TAKEN_BYTES && !pieces.is_empty() {
+                return Ok(pieces);
+            }
+            taken_bytes += batch.bytes;
             if batch.first > self.next {
                 return Err(CloseReason::Slow { behind: newest + 1 - self.next });
             }

@@ -227,3 +227,20 @@ async fn disconnects_only_slow_subscriber() {
     assert_eq!(cut, CloseReason::Slow { behind: 101 });
     assert!(cut.to_string().contains("subscribe again"), "{cut}");
 }
+
+/// Regression test: each subscriber could take all 64 MiB of buffered events, and keep them by not reading.
+#[tokio::test]
+async fn subscriber_takes_large_backlog_in_parts() {
+    let view = View::default();
+    view.apply(framework("f"));
+    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    for id in ["a", "b", "c"] {
+        let mut big = task("f", id, "a", TaskState::TaskRunning);
+        big.name = "x".repeat(300_000);
+        view.apply(ViewChange::Task(big));
+        view.pass().await;
+    }
+    for _ in 0..3 {
+        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+    }
+}
