@@ -68,7 +68,10 @@ pub use resource::{
 };
 pub use resources::{RESOURCES_MAX, Resources};
 pub use resources_text::{ParseResourcesError, RESOURCES_SYNTAX_HINT};
-pub use role::{RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole, validate_role};
+pub use role::{
+    RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole, role_and_ancestors,
+    validate_role,
+};
 pub use scalar::{Scalar, ScalarError};
 pub use secrets::HasSecrets;
 pub use syntax::SyntaxError;

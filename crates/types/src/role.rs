@@ -96,6 +96,11 @@ pub fn is_same_or_subrole(role: &str, ancestor: &str) -> bool {
     role == ancestor || is_strict_subrole(role, ancestor)
 }
 
+/// Iterates over `role` and its ancestors, nearest first: `a/b/c`, `a/b`, `a`.
+pub fn role_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
+    std::iter::once(role).chain(role.rmatch_indices('/').map(move |(at, _)| &role[..at]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,5 +145,6 @@ mod tests {
         assert!(!is_strict_subrole("a", "a"));
         assert!(is_same_or_subrole("a", "a"));
         assert!(!is_same_or_subrole("a", "a/b"));
+        assert_eq!(Vec::from_iter(role_and_ancestors("a/b/c")), ["a/b/c", "a/b", "a"]);
     }
 }

@@ -22,6 +22,7 @@ mod quotas;
 mod refusal_budget;
 mod refusals;
 mod roles;
+mod scan_cache;
 #[cfg(test)]
 mod tests;
 mod trace;

@@ -2,7 +2,6 @@
 //! allocation order.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{Now, Resources};
@@ -14,9 +13,10 @@ use super::amounts::Amounts;
 use super::preferences::{Preferences, suffices};
 use super::quotas::{QuotaPriority, open};
 use super::roles::{Client, NodeId, ROOT};
+use super::scan_cache::ScanCache;
 use super::trace;
 use super::work_queue::Item;
-use crate::{Allocation, Capabilities, Obstacle};
+use crate::{Allocation, Obstacle};
 
 /// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a large cluster is
 /// entirely free. The next pass is due immediately if work remains.
@@ -26,7 +26,7 @@ const OFFERS: usize = 1024;
 /// many reservations.
 const CHECKS: usize = 16 * 1024;
 /// Number of an agent's resources, such as reservations and volumes, that take as long to scan as one check.
-const RESOURCES_PER_CHECK: usize = 8;
+pub(super) const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
 struct Pick {
@@ -101,9 +101,8 @@ impl HierarchicalAllocator {
         let kept = self.hold_back.keeps(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        // Cache which of the agent's resources the previous framework could be offered. Frameworks of one role are
-        // visited one after another, and the answer is usually the same for all of them.
-        let mut last: Option<Eligible> = None;
+        let mut free_scans = ScanCache::<Eligible>::new(agent.total());
+        let mut total_scans = ScanCache::<Amounts>::new(agent.total());
         let left = agent.left();
         let scan = if left.plain { 0 } else { left.resources.iter().count() / RESOURCES_PER_CHECK };
         let mut ask = |id: NodeId, client| {
@@ -113,32 +112,28 @@ impl HierarchicalAllocator {
             }
             let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
             *checks += preferences.extra_work();
-            let eligible = match last.take() {
-                Some(last) if last.is_for(client, preferences) => last,
-                _ => {
-                    *checks += scan;
-                    self.eligible(agent, client, preferences)
-                }
-            };
+            let eligible = free_scans.get(client, preferences.capabilities, &self.quotas, || {
+                *checks += scan;
+                self.eligible(agent, client, preferences)
+            });
             withheld |= eligible.by_headroom;
             if eligible.by_limit && limited.last() != Some(&client.top) {
                 limited.push(client.top);
             }
-            match self.obstacle(number, agent, id, preferences, &eligible) {
+            match self.obstacle(number, agent, id, preferences, eligible) {
                 None => {
-                    let part = eligible.part.map(|(resources, _)| resources);
+                    let part = eligible.part.as_ref().map(|(resources, _)| resources.clone());
                     return ControlFlow::Break(Some(Pick { client: id, part }));
                 }
                 Some(obstacle) => {
                     trace::passed_over(agent, client, obstacle);
                     if obstacle == Obstacle::TooLittle
-                        && self.would_suffice(agent, client, preferences)
+                        && self.would_suffice(agent, client, preferences, &mut total_scans)
                     {
                         patient.push(id);
                     }
                 }
             }
-            last = Some(eligible);
             ControlFlow::Continue(())
         };
         self.tree.sort(among);
@@ -169,12 +164,19 @@ impl HierarchicalAllocator {
     }
 
     /// Returns whether the agent, if entirely free, would meet the framework's own minimum offer size.
-    fn would_suffice(&self, agent: &Agent, client: &Client, preferences: &Preferences) -> bool {
+    fn would_suffice<'a>(
+        &self,
+        agent: &Agent,
+        client: &'a Client,
+        preferences: &Preferences,
+        scans: &mut ScanCache<'a, Amounts>,
+    ) -> bool {
         if !preferences.has_own_minimum || !preferences.allow(agent) {
             return false;
         }
-        let whole =
-            Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource));
+        let whole = scans.get(client, preferences.capabilities, &self.quotas, || {
+            Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource))
+        });
         let mut minimum = preferences.minimum.iter();
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
@@ -192,20 +194,14 @@ impl HierarchicalAllocator {
 
     /// Returns the agent's free resources that the client's role, capabilities and quota allow. A client is a framework
     /// in a role.
-    pub(super) fn eligible<'a>(
+    pub(super) fn eligible(
         &self,
         agent: &Agent,
-        client: &'a Client,
+        client: &Client,
         preferences: &Preferences,
-    ) -> Eligible<'a> {
+    ) -> Eligible {
         let all = &agent.left().resources;
-        let mut eligible = Eligible {
-            role: &client.role,
-            capabilities: preferences.capabilities,
-            part: None,
-            by_limit: false,
-            by_headroom: false,
-        };
+        let mut eligible = Eligible { part: None, by_limit: false, by_headroom: false };
         let mut part = None;
         if !agent.left().plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(all.filter(|resource| preferences.can_use(&client.role, resource)));
@@ -284,19 +280,11 @@ impl HierarchicalAllocator {
 }
 
 /// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
-pub(super) struct Eligible<'a> {
-    role: &'a Arc<str>,
-    capabilities: Capabilities,
+pub(super) struct Eligible {
     /// The resources and their amounts; `None` means all free resources.
     part: Option<(Resources, Amounts)>,
     /// True if a quota limit reduced the resources.
     pub(super) by_limit: bool,
     /// True if resources were withheld for the guarantees of other roles.
     pub(super) by_headroom: bool,
-}
-
-impl Eligible<'_> {
-    fn is_for(&self, client: &Client, preferences: &Preferences) -> bool {
-        *self.role == client.role && self.capabilities == preferences.capabilities
-    }
 }

@@ -580,3 +580,16 @@ fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
     decline(&mut a, at(6000), "B");
     assert_eq!(allocate(&mut a, at(60_000)), NONE, "the removal of A freed the budget");
 }
+
+#[test]
+fn roles_without_reservations_share_one_scan_of_an_agent() {
+    let mut a = allocator();
+    let roles = Vec::from_iter((0..1000).map(|number| format!("r{number}")));
+    let names = Vec::from_iter(roles.iter().map(String::as_str).chain(["z/web"]));
+    a.add_framework(at(0), &"A".into(), in_roles(&names));
+    let total: Resources = (0..400).map(|number| reserved(room(1, 0), &format!("o{number}"))).sum();
+    add_agent(&mut a, at(0), "s1", total.clone());
+    add_agent(&mut a, at(0), "s2", total + reserved(room(1, 0), "z"));
+    // A scan for each role would use up the first pass before it reaches the second agent.
+    assert_eq!(allocate(&mut a, at(0)), ["A z/web s2 cpus(z):1"]);
+}
