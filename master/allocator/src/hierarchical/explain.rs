@@ -7,6 +7,7 @@ use mezzo_types::{Quantities, Resources};
 
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentNo};
+use super::pass::RESOURCES_PER_CHECK;
 use super::roles::{Client, NodeId, ROOT};
 use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 
@@ -31,7 +32,10 @@ impl HierarchicalAllocator {
         }
         let turns = self.turns();
         clients.sort_by_key(|client| turns.get(client).copied().unwrap_or(u64::MAX));
-        let most = (CHECKS / agents.len().max(1)).max(1);
+        // An agent with many reservations counts as several checks.
+        let scanned = agents.iter().map(|(_, agent)| agent.left().resources.iter().count());
+        let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
+        let most = (CHECKS / checks.max(1)).max(1);
         let left_out = clients.len().saturating_sub(most) as u64;
         let mut explanation = Explanation { left_out, ..Explanation::default() };
         for client in clients.into_iter().take(most) {

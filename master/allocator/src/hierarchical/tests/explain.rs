@@ -98,3 +98,15 @@ fn truncates_claims_in_large_cluster() {
     assert_eq!(role.claims[130].standing, ClaimStanding::Waiting { before: 130 });
     assert_eq!(role.claims[130].agents[0].agents, 1000);
 }
+
+#[test]
+fn omits_frameworks_if_the_agent_has_many_reservations() {
+    let mut a = allocator();
+    let roles = Vec::from_iter((0..1100).map(|number| format!("r{number}")));
+    let names = Vec::from_iter(roles.iter().map(String::as_str));
+    a.add_framework(at(0), &"F".into(), in_roles(&names));
+    let total = (0..1000).map(|number| reserved(room(1, 0), &format!("o{number}"))).sum();
+    add_agent(&mut a, at(0), "s1", total);
+    let explanation = a.explain(&Subject::Agent("s1".into())).expect("known");
+    assert!((1..100).contains(&explanation.left_out), "{}", explanation.left_out);
+}
