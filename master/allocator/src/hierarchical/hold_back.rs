@@ -52,12 +52,13 @@ impl HoldBack {
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(client).or_insert(now.mono_ns);
-        let has_one = self.kept.values().any(|(other, _)| *other == client);
-        let is_over = now.since(since) >= limit;
-        self.cooldowns.retain(|_, until| !now.reached(*until));
-        let is_free = !has_one && !self.cooldowns.contains_key(&agent);
-        let keeps = is_over && is_free && self.kept.len() < (agents / SHARE).max(1);
+        // This runs for every waiting client of an agent, so scan the tables only if all other conditions hold.
+        let keeps = now.since(since) >= limit
+            && self.kept.len() < (agents / SHARE).max(1)
+            && self.cooldowns.get(&agent).is_none_or(|until| now.reached(*until))
+            && !self.kept.values().any(|(other, _)| *other == client);
         if keeps {
+            self.cooldowns.retain(|_, until| !now.reached(*until));
             self.kept.insert(agent, (client, now.plus(limit)));
             self.cooldowns.insert(agent, now.plus(limit + limit * COOLDOWN));
         }
