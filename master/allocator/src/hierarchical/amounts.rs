@@ -6,6 +6,9 @@ use mezzo_types::{Quantities, Resource, ResourceName, Resources, Scalar, Value};
 
 /// The amount of each scalar resource, in thousandths. Common resources are stored in an array for speed, because every
 /// allocation adds them up on each level of the role tree.
+///
+/// Sums wrap around instead of saturating. Agents can report absurd amounts, and a saturated sum would stay wrong after
+/// those agents are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     common: [i64; ResourceName::ORDINALS],
@@ -27,7 +30,7 @@ impl Amounts {
 
     pub(super) fn add(&mut self, other: &Amounts) {
         for (own, more) in self.common.iter_mut().zip(other.common) {
-            *own = own.saturating_add(more);
+            *own = own.wrapping_add(more);
         }
         for (name, more) in &other.others {
             self.change(name, *more);
@@ -36,10 +39,10 @@ impl Amounts {
 
     pub(super) fn subtract(&mut self, other: &Amounts) {
         for (own, less) in self.common.iter_mut().zip(other.common) {
-            *own = own.saturating_sub(less);
+            *own = own.wrapping_sub(less);
         }
         for (name, less) in &other.others {
-            self.change(name, less.saturating_neg());
+            self.change(name, less.wrapping_neg());
         }
     }
 
@@ -52,13 +55,13 @@ impl Amounts {
 
     pub(super) fn change(&mut self, name: &ResourceName, by: i64) {
         if let Some(ordinal) = name.ordinal() {
-            self.common[ordinal] = self.common[ordinal].saturating_add(by);
+            self.common[ordinal] = self.common[ordinal].wrapping_add(by);
             return;
         }
         match self.find(name) {
             Ok(at) => {
                 let sum = &mut self.others[at].1;
-                *sum = sum.saturating_add(by);
+                *sum = sum.wrapping_add(by);
                 if *sum == 0 {
                     self.others.remove(at);
                 }
@@ -243,6 +246,18 @@ mod tests {
         amounts.change(&ResourceName::CPUS, cpus);
         amounts.change(&ResourceName::MEM, mem);
         amounts
+    }
+
+    #[test]
+    fn sum_is_exact_again_after_an_overflow() {
+        let mut huge = amounts(i64::MAX - 1, 0);
+        huge.change(&"slots".into(), i64::MAX - 1);
+        let mut sum = amounts(4, 64);
+        sum.add(&huge);
+        sum.add(&huge);
+        sum.subtract(&huge);
+        sum.subtract(&huge);
+        assert_eq!(sum, amounts(4, 64));
     }
 
     #[test]
