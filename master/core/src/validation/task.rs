@@ -198,12 +198,12 @@ pub(super) fn leaves_few_ranges(
 
 /// Checks that each resource name is either entirely revocable or entirely non-revocable.
 pub(super) fn uniform_revocability(who: &str, wanted: &Resources) -> Result<(), String> {
-    for name in wanted.names() {
-        let of_name = wanted.filter(|resource| resource.name == name);
-        let revocable = of_name.revocable();
-        if !revocable.is_empty() && revocable != of_name {
+    // The list is sorted by name, so it is enough to compare neighbours.
+    for (one, next) in wanted.iter().zip(wanted.iter().skip(1)) {
+        if one.revocable != next.revocable && one.name == next.name {
             return Err(format!(
-                "{who} asks for both revocable and non-revocable '{name}': they cannot be mixed"
+                "{who} asks for both revocable and non-revocable '{}': they cannot be mixed",
+                one.name
             ));
         }
     }
@@ -253,5 +253,23 @@ fn volume(who: &str, resource: &v1::Resource) -> Result<(), String> {
                     mount.container_path
                 )
             }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_types::{Resource, Value};
+
+    use super::*;
+
+    /// Regression test: the check took quadratic time, which is minutes for this list.
+    #[test]
+    fn finds_mixed_revocability_among_many_names() {
+        let named = |name: &str| Resource::new(name, Value::Scalar(Scalar::ONE));
+        let mut wanted: Resources = (0..100_000).map(|at| named(&format!("r{at:06}"))).collect();
+        wanted.insert(Resource { revocable: true, ..named("z") });
+        assert_eq!(uniform_revocability("task", &wanted), Ok(()));
+        wanted.insert(named("z"));
+        assert!(uniform_revocability("task", &wanted).is_err_and(|error| error.contains("'z'")));
     }
 }
