@@ -81,6 +81,9 @@ const VALUES_MAX: usize = 1_000_000;
 /// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
 const NAME_BYTES_MAX: usize = 1024;
 
+/// Maximum length of the name of a scalar resource of an agent or a quota. The allocator compares these names often.
+pub(crate) const RESOURCE_NAME_BYTES_MAX: usize = 255;
+
 /// Maximum length of an id or UUID in a status that an agent reports.
 pub(crate) const STATUS_ID_BYTES_MAX: usize = 255;
 

@@ -104,6 +104,9 @@ impl Master {
         }
         let principal =
             principal.or_else(|| self.agents.get(known.as_ref()?)?.principal().cloned());
+        if let Err(message) = self.agents.check_resource_names(&principal, &info) {
+            return self.refuse_link(link, &message, false);
+        }
         let bytes = size::of_agent(&info, &register.total_resources);
         if let Err(message) = self.make_room_for_agent(now, known.as_ref(), &principal, bytes) {
             return self.refuse_link(link, &message, false);

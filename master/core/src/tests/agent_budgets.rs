@@ -188,3 +188,21 @@ fn limits_decoded_size_of_reported_tasks() {
     assert_eq!(tasks.len(), 1);
     assert!(crate::size::reported_tasks([&mut vec![reported(100); 6]]).is_err());
 }
+
+#[test]
+fn limits_the_resource_names_of_a_principal() {
+    let mut cluster = Cluster::new();
+    let mut join = |link: u64, principal: &str, names: std::ops::Range<u32>| {
+        let text = Vec::from_iter(names.map(|number| format!("r{number}:1"))).join(";");
+        let agent_info = Some(v1::AgentInfo { resources: resources(&text), ..large() });
+        let register = Box::new(Register { agent_info, ..Register::default() });
+        let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(register)) });
+        let (link, principal) = (LinkId(link), Some(principal.into()));
+        cluster.input(Input::AgentMessage { link, principal, message });
+        matches!(cluster.take_messages(link).remove(0), ToAgent::Registered(_))
+    };
+    assert!(join(1, "bob", 0..500) && join(2, "bob", 500..1000));
+    assert!(!join(3, "bob", 1000..1001));
+    assert!(join(4, "bob", 400..600), "known names are admitted");
+    assert!(join(5, "ann", 1000..1001), "each principal has its own limit");
+}

@@ -8,11 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_types::{AgentId, Now};
+use mezzo_proto::v1;
+use mezzo_types::{AgentId, Now, ResourceName};
 
 use super::{Agent, Agents};
 use crate::frameworks::owner;
 use crate::invariants::Violation;
+use crate::size::RESOURCE_NAME_BYTES_MAX;
 
 /// Memory that the agents of one principal may use on the master, in bytes. It suffices for 50,000 agents, connected or
 /// not, with 2 KiB of `AgentInfo` and five resources each.
@@ -24,6 +26,17 @@ const BYTES_MAX: usize = 1000 << 20;
 /// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
 /// about 700 agents per second. The limit is a token bucket whose burst size is the whole budget.
 const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
+
+/// Maximum number of different custom scalar resources among the agents of one principal. The allocator keeps
+/// cluster-wide sums by name in sorted lists, and scans these lists in every pass.
+const NAMES_MAX: usize = 1000;
+
+/// Returns the names of the agent's scalar resources, except for the standard resources such as `cpus`.
+fn custom_names(info: &v1::AgentInfo) -> BTreeSet<ResourceName> {
+    let scalars = info.resources.iter().filter(|resource| resource.scalar.is_some());
+    let names = scalars.map(|resource| ResourceName::from(resource.name.as_str()));
+    names.filter(|name| name.ordinal().is_none()).collect()
+}
 
 /// Memory budgets of agents, by the principal that registered them. Unauthenticated agents share one budget.
 #[derive(Debug)]
@@ -40,6 +53,8 @@ struct Budget {
     /// State of the token bucket that limits how fast the principal registers new agents: the monotonic time at which
     /// the bucket will be full again.
     rested_ns: u64,
+    /// Number of agents that have each of the [`custom_names`].
+    names: BTreeMap<ResourceName, usize>,
 }
 
 impl Default for AgentBudgets {
@@ -52,6 +67,9 @@ impl AgentBudgets {
     pub(super) fn add(&mut self, agent: &Agent) {
         let budget = self.by_principal.entry(agent.principal.clone()).or_default();
         budget.bytes += agent.bytes;
+        for name in custom_names(&agent.info) {
+            *budget.names.entry(name).or_default() += 1;
+        }
         budget.away.extend(agent.away_since_unix_ns.map(|since| (since, agent.id.clone())));
     }
 
@@ -59,6 +77,13 @@ impl AgentBudgets {
     pub(super) fn remove(&mut self, agent: &Agent) {
         let Some(budget) = self.by_principal.get_mut(&agent.principal) else { return };
         budget.bytes = budget.bytes.saturating_sub(agent.bytes);
+        for name in custom_names(&agent.info) {
+            let Some(agents) = budget.names.get_mut(&name) else { continue };
+            *agents -= 1;
+            if *agents == 0 {
+                budget.names.remove(&name);
+            }
+        }
         if let Some(since) = agent.away_since_unix_ns {
             budget.away.remove(&(since, agent.id.clone()));
         }
@@ -174,6 +199,33 @@ impl Agents {
              bytes: stop some of these agents, or give the agents separate principals",
             owner(agent.principal.as_deref()),
             used + more
+        ))
+    }
+
+    /// Checks the number and length of the resource names that a registering agent adds to those of its principal.
+    pub(crate) fn check_resource_names(
+        &self,
+        principal: &Option<Arc<str>>,
+        info: &v1::AgentInfo,
+    ) -> Result<(), String> {
+        let known = self.budgets.by_principal.get(principal).map(|budget| &budget.names);
+        let mut new = custom_names(info);
+        new.retain(|name| known.is_none_or(|known| !known.contains_key(name)));
+        let Some(longest) = new.iter().map(|name| name.as_str().len()).max() else { return Ok(()) };
+        if longest > RESOURCE_NAME_BYTES_MAX {
+            return Err(format!(
+                "the name of a resource has {longest} bytes: it may have at most \
+                 {RESOURCE_NAME_BYTES_MAX}"
+            ));
+        }
+        let count = known.map_or(0, BTreeMap::len) + new.len();
+        if count <= NAMES_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "the agents of {} would have {count} different custom resources, but the limit is \
+             {NAMES_MAX}: use the same names on all agents, or use attributes",
+            owner(principal.as_deref())
         ))
     }
 
