@@ -253,7 +253,11 @@ impl RoleTree {
     }
 
     pub(super) fn set_weight(&mut self, role: &str, weight: Weight) {
-        self.weights.insert(role.to_owned(), weight);
+        if weight == Weight::ONE {
+            self.weights.remove(role);
+        } else {
+            self.weights.insert(role.to_owned(), weight);
+        }
         if let Some(id) = self.find_role(role) {
             self.nodes[id.at()].weight = weight;
             self.walk_up(id, |_| {});

@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use mezzo_proto::storage::v1::PutWeights;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::WeightInfo;
-use mezzo_types::{Now, OfferId, is_same_or_subrole};
+use mezzo_types::{Now, OfferId, role_and_ancestors};
 
 use crate::effect::{Refusal, ViewChange};
 use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::{Registry, is_default_weight};
+
+/// Maximum number of roles with a weight other than 1. Each update copies the table.
+const WEIGHTS_MAX: usize = 10_000;
 
 /// Weights by role. Roles with the default weight of 1 have no entry.
 #[derive(Debug, Default)]
@@ -19,6 +22,20 @@ pub(crate) struct Weights {
 }
 
 impl Weights {
+    /// Checks the size of the table after an update. `changed` is true for the roles that get an entry, and false for
+    /// the roles that get the default weight.
+    fn check_room(&self, changed: &BTreeMap<&str, bool>) -> Result<(), String> {
+        let kept = self.by_role.keys().filter(|role| !changed.contains_key(role.as_str())).count();
+        let count = kept + changed.values().filter(|has_entry| **has_entry).count();
+        if count <= WEIGHTS_MAX.max(self.by_role.len()) {
+            return Ok(());
+        }
+        Err(format!(
+            "weight_infos: {count} roles would have a weight, but the limit is {WEIGHTS_MAX}: set \
+             the weights of unused roles to 1"
+        ))
+    }
+
     #[cfg(test)]
     pub(crate) fn by_role(&self) -> &BTreeMap<String, f64> {
         &self.by_role
@@ -30,9 +47,13 @@ impl Master {
     /// framework, all offers are rescinded and reallocated with the new weights.
     pub(crate) fn update_weights(&mut self, now: Now, weights: Vec<WeightInfo>) -> Outcome {
         let weights = checked(weights).map_err(Refusal::BadRequest)?;
+        let mut changed = BTreeMap::new();
+        for weight in &weights {
+            changed.insert(weight.role.as_deref().unwrap_or_default(), !is_default_weight(weight));
+        }
+        self.weights.check_room(&changed).map_err(Refusal::BadRequest)?;
         let position =
             self.output.persist(CommandKind::PutWeights(PutWeights { weights: weights.clone() }));
-        let mut concerned = false;
         for weight in &weights {
             let role = weight.role.as_deref().unwrap_or_default();
             if is_default_weight(weight) {
@@ -41,10 +62,12 @@ impl Master {
                 self.weights.by_role.insert(role.to_owned(), weight.weight);
             }
             self.allocator.set_weight(now, role, weight.weight);
-            concerned |= self.frameworks.iter().any(|framework| {
-                framework.roles().iter().any(|subscribed| is_same_or_subrole(subscribed, role))
-            });
         }
+        let concerned = self
+            .frameworks
+            .iter()
+            .flat_map(|framework| framework.roles())
+            .any(|role| role_and_ancestors(role).any(|role| changed.contains_key(role)));
         self.output.view(ViewChange::Weights(self.weights.by_role.clone()));
         if concerned {
             let offers: Vec<OfferId> = self.offers.iter().map(|(id, _)| id.clone()).collect();

@@ -682,3 +682,12 @@ fn limits_the_work_of_one_roles_quota() {
     let Some(Kind::PutQuotas(put)) = last else { panic!("{last:?}") };
     assert_eq!(put.quotas, [quota("web", NONE, 2.0)]);
 }
+
+#[test]
+fn limits_the_number_of_weights() {
+    let mut cluster = Cluster::new();
+    let all = (0..10_000).map(|number| weight(&format!("r{number}"), 2.0)).collect();
+    done(&mut cluster, OperatorCommand::UpdateWeights(all));
+    refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]), "10001 roles");
+    done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0), weight("r0", 1.0)]));
+}
