@@ -9,12 +9,25 @@ use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::{
     AgentId, Now, OfferId, Quantities, ResourceName, Scalar, is_same_or_subrole, is_strict_subrole,
 };
+use prost::Message;
 
 use crate::effect::{Refusal, ViewChange};
 use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::is_no_quota;
 use crate::validation;
+
+/// Maximum number of roles with a quota. Each update copies the table.
+const QUOTAS_MAX: usize = 10_000;
+
+/// Maximum encoded size of all quotas.
+const QUOTAS_BYTES_MAX: usize = 4 << 20;
+
+/// Maximum number of different resources in the guarantees of all quotas. The allocator sums them in a sorted list.
+const GUARANTEED_NAMES_MAX: usize = 1000;
+
+/// Maximum number of resources, tasks, frameworks and offers that one UPDATE_QUOTA scans. Each role scans all of them.
+const WORK_MAX: usize = 5_000_000;
 
 /// Quotas by role. Roles without a quota have no entry.
 #[derive(Debug, Default)]
@@ -25,6 +38,32 @@ pub(crate) struct Quotas {
 impl Quotas {
     pub(crate) fn is_empty(&self) -> bool {
         self.by_role.is_empty()
+    }
+
+    /// Returns all quotas as they would be after an update. `changed` must list each role at most once.
+    fn after<'a>(&'a self, changed: &'a [QuotaConfig]) -> Vec<&'a QuotaConfig> {
+        let roles = BTreeSet::from_iter(changed.iter().map(|quota| quota.role.as_str()));
+        let kept = self.by_role.values().filter(|quota| !roles.contains(quota.role.as_str()));
+        kept.chain(changed.iter().filter(|quota| !is_no_quota(quota))).collect()
+    }
+
+    /// Checks the size of the table after an update. A table that is already too large may change, but not grow.
+    fn check_room(&self, changed: &[QuotaConfig]) -> Result<(), String> {
+        let (before, after) = (sizes(&self.after(&[])), sizes(&self.after(changed)));
+        let limits = [
+            ("roles", QUOTAS_MAX),
+            ("bytes", QUOTAS_BYTES_MAX),
+            ("different guaranteed resources", GUARANTEED_NAMES_MAX),
+        ];
+        for (((unit, most), before), after) in limits.into_iter().zip(before).zip(after) {
+            if after > most.max(before) {
+                return Err(format!(
+                    "all quotas together would have {after} {unit}, but the limit is {most}: \
+                     remove unused quotas"
+                ));
+            }
+        }
+        Ok(())
     }
 
     #[cfg(test)]
@@ -50,6 +89,8 @@ impl Master {
         quotas.reverse();
         quotas.retain(|quota| seen.insert(quota.role.clone()));
         quotas.reverse();
+        self.check_quota_work(quotas.len()).map_err(Refusal::TooLarge)?;
+        self.quotas.check_room(&quotas).map_err(Refusal::BadRequest)?;
         if !force {
             for quota in &quotas {
                 self.check_consumption(quota)?;
@@ -72,6 +113,7 @@ impl Master {
                 quota.role
             )));
         }
+        self.quotas.check_room(std::slice::from_ref(&quota)).map_err(Refusal::BadRequest)?;
         if !request.force.unwrap_or(false) {
             // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
             self.check_capacity(std::slice::from_ref(&quota)).map_err(|over| {
@@ -93,6 +135,24 @@ impl Master {
         }
         let none = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
         Ok(self.put_quotas(now, vec![none]))
+    }
+
+    /// Checks that one call may change the quotas of this many roles. A single role is always allowed.
+    fn check_quota_work(&self, roles: usize) -> Result<(), String> {
+        let on_agents: usize = self
+            .agents
+            .iter()
+            .map(|agent| agent.total().iter().count() + agent.tasks().len())
+            .sum();
+        let scanned = on_agents + self.frameworks.iter().count() + self.offers.iter().count();
+        let most = (WORK_MAX / scanned.max(1)).max(1);
+        if roles <= most {
+            return Ok(());
+        }
+        Err(format!(
+            "quota_configs names {roles} roles: in a cluster of this size, one call may name at most \
+             {most}; use several calls"
+        ))
     }
 
     /// Rejects a limit below the role's consumption. Enforcing it would require killing tasks, which quotas never do.
@@ -138,9 +198,7 @@ impl Master {
     /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
     fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), String> {
         let mut guaranteed = Quantities::new();
-        let kept =
-            self.quotas.by_role.values().filter(|q| !changed.iter().any(|c| c.role == q.role));
-        for quota in kept.chain(changed) {
+        for quota in self.quotas.after(changed) {
             guaranteed.add_all(&of(quota).guarantees);
         }
         let mut capacity = Quantities::new();
@@ -233,6 +291,13 @@ impl Master {
             self.allocator.charge_awaited(id, &task.role, &task.resources);
         }
     }
+}
+
+/// Returns the number of quotas, their encoded size, and the number of different resources that they guarantee.
+fn sizes(quotas: &[&QuotaConfig]) -> [usize; 3] {
+    let bytes = quotas.iter().map(|quota| quota.encoded_len()).sum();
+    let names = BTreeSet::from_iter(quotas.iter().flat_map(|quota| quota.guarantees.keys()));
+    [quotas.len(), bytes, names.len()]
 }
 
 /// Converts a quota for the allocator. Validation has already rejected invalid amounts.

@@ -691,3 +691,24 @@ fn limits_the_number_of_weights() {
     refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]), "10001 roles");
     done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0), weight("r0", 1.0)]));
 }
+
+#[test]
+fn limits_all_quotas_together_and_the_roles_of_one_call() {
+    let mut cluster = Cluster::new();
+    let limited = |roles: u32| {
+        quotas((0..roles).map(|number| quota(&format!("r{number}"), NONE, 1.0)).collect())
+    };
+    refused(&mut cluster, limited(10_001), "10001 roles");
+
+    let wide = |role: u32| {
+        let one = v1::value::Scalar { value: 1.0 };
+        let guarantees = (0..100).map(|number| (format!("r{role}-{number}"), one)).collect();
+        QuotaConfig { guarantees, ..quota(&format!("r{role}"), NONE, NONE) }
+    };
+    let forced = OperatorCommand::UpdateQuotas { quotas: (0..11).map(wide).collect(), force: true };
+    refused(&mut cluster, forced, "1100 different guaranteed resources");
+
+    cluster.agent(&Vec::from_iter((0..900).map(|number| format!("r{number}:1"))).join(";"));
+    assert!(matches!(order(&mut cluster, limited(6000)), Err(Refusal::TooLarge(_))));
+    done(&mut cluster, limited(10));
+}

@@ -4,6 +4,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::Scalar;
 
+use crate::size::RESOURCE_NAME_BYTES_MAX;
+
 /// Maximum number of resource names among a quota's guarantees, and among its limits. The allocator recounts them, in
 /// quadratic time, whenever the role's consumption changes.
 const NAMES_MAX: usize = 100;
@@ -87,6 +89,13 @@ fn check_role(field: &str, role: &str) -> Result<(), String> {
 }
 
 fn amount(field: &str, name: &str, value: f64) -> Result<(), String> {
+    if name.len() > RESOURCE_NAME_BYTES_MAX {
+        return Err(format!(
+            "{field}: the name of a resource has {} bytes: it may have at most \
+             {RESOURCE_NAME_BYTES_MAX}",
+            name.len()
+        ));
+    }
     if value.is_nan() || value < 0.0 {
         return Err(format!("{field}: {name} is {value}: amounts must be non-negative"));
     }
