@@ -312,6 +312,10 @@ impl<L: Log> Leader<L> {
                 }
                 input
             }
+            Message::Agent { input, memory } => {
+                drop(memory);
+                input
+            }
             Message::Stream { stream, events, first, .. } => {
                 self.streams.insert(stream, events);
                 first

@@ -6,9 +6,11 @@ use futures::stream::Stream;
 use mezzo_access::{Audited, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Messages, send_messages};
-use mezzo_proto::grpc::decode;
+use mezzo_proto::decoded_size;
+use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, master_to_agent};
+use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -100,25 +102,27 @@ async fn read(
     principal: Option<String>,
     reject: oneshot::Sender<Status>,
 ) {
-    loop {
-        let message = messages.message().await;
-        match message.and_then(|bytes| bytes.map(|bytes| decode(&bytes)).transpose()) {
-            Ok(Some(message)) => {
-                if sender.send(message).await.is_err() {
-                    return;
-                }
-            }
-            Err(status) if is_unreadable(&status) => {
-                let event =
-                    "could not read a message from an agent; closing the agent's connection";
-                log_refusal(principal.as_deref(), status.message(), event);
-                // The receiver is gone if the agent has disconnected.
-                let _ = reject.send(status);
-                return;
-            }
-            Ok(None) | Err(_) => return,
-        }
+    if let Err(status) = forward(&mut messages, &sender).await
+        && is_unreadable(&status)
+    {
+        let event = "could not read a message from an agent; closing the agent's connection";
+        log_refusal(principal.as_deref(), status.message(), event);
+        // The receiver is gone if the agent has disconnected.
+        let _ = reject.send(status);
     }
+}
+
+async fn forward(messages: &mut Messages, sender: &LinkSender) -> Result<(), Status> {
+    while let Some(bytes) = messages.message().await? {
+        // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
+        let size = decoded_size::<AgentToMaster>(&bytes).map_err(|error| refusal(&error))?;
+        let memory = sender.reserve(size).await.map_err(unavailable)?;
+        // Decode from a slice, so that the message's fields do not keep all of `bytes` in memory.
+        let decoded = AgentToMaster::decode(&bytes[..]);
+        let message = decoded.map_err(|error| refusal(&error.into()))?;
+        sender.send(message, memory).await.map_err(unavailable)?;
+    }
+    Ok(())
 }
 
 /// Returns whether a message was malformed, too large or too slow. Other errors mean that the connection broke.

@@ -11,7 +11,7 @@ use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::api::stream_names::StreamNames;
 use crate::leader::inbox::Inbox;
@@ -24,12 +24,19 @@ pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, by
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes: 64 << 20 };
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
+/// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents wait.
+const AGENT_INPUT_BYTES_MAX: u32 = 512 << 20;
 
 /// A message to the leader loop: an input for the core, a reply channel, or both. `charge` reserves the memory of
 /// the input in the request budget, also after the caller has disconnected.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
+    /// A message of an agent, with its share of [`AGENT_INPUT_BYTES_MAX`].
+    Agent {
+        input: Input,
+        memory: OwnedSemaphorePermit,
+    },
     Stream {
         stream: StreamId,
         events: queue::Sender<Event>,
@@ -95,6 +102,8 @@ fn waiting(queue: &mpsc::WeakSender<Message>) -> usize {
 pub(crate) struct Handle {
     calls: mpsc::Sender<Message>,
     agents: mpsc::Sender<Message>,
+    /// One permit for each unused byte of [`AGENT_INPUT_BYTES_MAX`].
+    agent_memory: Arc<Semaphore>,
     in_turn: Arc<AtomicUsize>,
     next_id: Arc<AtomicU64>,
     names: StreamNames,
@@ -110,10 +119,9 @@ impl Handle {
         let next_id = Arc::new(AtomicU64::new(1));
         let in_turn = Arc::new(AtomicUsize::new(0));
         let inbox = Inbox::new(of_calls, of_agents, Arc::clone(&in_turn));
-        (
-            Self { calls, agents, in_turn, next_id, names: StreamNames::default(), charge: None },
-            inbox,
-        )
+        let agent_memory = Arc::new(Semaphore::new(AGENT_INPUT_BYTES_MAX as usize));
+        let names = StreamNames::default();
+        (Self { calls, agents, agent_memory, in_turn, next_id, names, charge: None }, inbox)
     }
 
     /// Returns a handle for one call, whose memory `charge` reserves. The reservation lasts until the handle is dropped and
@@ -327,10 +335,21 @@ pub(crate) struct LinkSender {
 }
 
 impl LinkSender {
-    pub(crate) async fn send(&self, message: AgentToMaster) -> Result<(), Gone> {
+    /// Waits until a message that takes `bytes` of memory may be decoded and queued.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Gone> {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(AGENT_INPUT_BYTES_MAX);
+        Arc::clone(&self.handle.agent_memory).acquire_many_owned(bytes).await.map_err(|_| Gone)
+    }
+
+    /// Queues a message. `memory` is the result of [`reserve`](Self::reserve).
+    pub(crate) async fn send(
+        &self,
+        message: AgentToMaster,
+        memory: OwnedSemaphorePermit,
+    ) -> Result<(), Gone> {
         let principal = self.principal.clone();
         let input = Input::AgentMessage { link: self.link, principal, message: Box::new(message) };
-        self.handle.agents.send(Message::Input(input)).await.map_err(|_| Gone)
+        self.handle.agents.send(Message::Agent { input, memory }).await.map_err(|_| Gone)
     }
 }
 
@@ -355,5 +374,17 @@ mod tests {
         budget.charge(400_000).expect_err("both calls are waiting");
         while inbox.try_recv().is_some() {}
         budget.charge(1 << 20).expect("the open subscription holds no memory");
+    }
+
+    #[tokio::test]
+    async fn agent_waits_while_queued_messages_fill_memory() {
+        let (handle, mut inbox) = Handle::new();
+        let link = handle.link(None).await.expect("queued");
+        let memory = link.sender.reserve(AGENT_INPUT_BYTES_MAX as usize).await.expect("room");
+        link.sender.send(AgentToMaster::default(), memory).await.expect("queued");
+        let mut next = Box::pin(link.sender.reserve(1));
+        assert!(futures::poll!(&mut next).is_pending());
+        while inbox.try_recv().is_some() {}
+        assert_eq!(next.await.expect("room").num_permits(), 1);
     }
 }

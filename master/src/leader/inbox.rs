@@ -149,7 +149,9 @@ impl Inbox {
         let input = match message {
             Message::Input(input) | Message::Request { input, .. } => input,
             Message::Stream { first, .. } => first,
-            Message::Link { .. } | Message::Confirm(_) => return Caller::Others,
+            Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => {
+                return Caller::Others;
+            }
         };
         let of_stream = |stream: &StreamId| {
             self.streams.get(stream).cloned().unwrap_or(Caller::Framework(*stream))
@@ -178,7 +180,7 @@ fn bytes_of(message: &Message) -> usize {
         Message::Request { charge, .. } | Message::Stream { charge, .. } => {
             CALL_BYTES + charge.as_ref().map_or(0, |charge| charge.uncounted())
         }
-        Message::Input(_) | Message::Link { .. } | Message::Confirm(_) => 0,
+        Message::Input(_) | Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => 0,
     }
 }
 
