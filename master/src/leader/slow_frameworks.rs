@@ -2,7 +2,9 @@
 //! their total size.
 
 use mezzo_master_core::StreamId;
+use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::scheduler::Event;
+use mezzo_types::essential_status;
 use prost::Message as _;
 
 use super::{Leader, Log};
@@ -24,9 +26,9 @@ fn may_be_dropped(event: &Event) -> bool {
     event.message.is_some() || update.is_some_and(|update| update.status.uuid.is_some())
 }
 
-/// Default message size limit of gRPC clients. A larger event would end their subscription, and agents could
-/// send such events repeatedly.
-const EVENT_BYTES_MAX: usize = 4 << 20;
+/// Default message size limit of gRPC clients, minus the five bytes that `ConnectResponse` adds to an event. A larger
+/// event would end their subscription, and agents could send such events repeatedly.
+const EVENT_BYTES_MAX: usize = (4 << 20) - 5;
 
 /// Length to which `TaskStatus.message` is truncated if the status update is too large to send.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
@@ -45,6 +47,13 @@ fn fit(event: &mut Event) -> Option<usize> {
         status.message = Some(message);
         status.data = None;
         status.labels = None;
+    }
+    // Executors also choose the size of other fields, such as `container_status`.
+    if event.encoded_len() > EVENT_BYTES_MAX
+        && let Some(update) = &mut event.update
+    {
+        let message = update.status.message.take();
+        update.status = TaskStatus { message, ..essential_status(&update.status) };
     }
     event.message.is_none().then(|| event.encoded_len())
 }
@@ -104,8 +113,8 @@ impl<L: Log> Leader<L> {
 
 #[cfg(test)]
 mod tests {
-    use mezzo_proto::v1::TaskStatus;
     use mezzo_proto::v1::scheduler::event;
+    use mezzo_proto::v1::{ContainerStatus, NetworkInfo};
 
     use super::*;
 
@@ -127,5 +136,20 @@ mod tests {
         assert!(message.starts_with("done (without data"), "{message}");
         let message = event::Message { data: vec![7; 5_000_000].into(), ..Default::default() };
         assert!(fit(&mut Event { message: Some(message), ..Event::default() }).is_none());
+    }
+
+    fn update_with(network_infos: Vec<NetworkInfo>) -> Event {
+        let container_status = Some(ContainerStatus { network_infos, ..Default::default() });
+        let uuid = Some(vec![7; 16].into());
+        let status = TaskStatus { container_status, uuid, ..TaskStatus::default() };
+        Event { update: Some(event::Update { status }), ..Event::default() }
+    }
+
+    #[test]
+    fn removes_oversized_container_status() {
+        let network = NetworkInfo { name: Some("x".repeat(4 << 20)), ..NetworkInfo::default() };
+        let mut event = update_with(vec![network]);
+        assert!(fit(&mut event).is_some_and(|bytes| bytes < 1000));
+        assert!(event.update.expect("an update").status.uuid.is_some());
     }
 }
