@@ -4,7 +4,7 @@
 use mezzo_master_core::StreamId;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::scheduler::Event;
-use mezzo_types::essential_status;
+use mezzo_types::{essential_status, status_bytes};
 use prost::Message as _;
 
 use super::{Leader, Log};
@@ -58,6 +58,13 @@ fn fit(event: &mut Event) -> Option<usize> {
     event.message.is_none().then(|| event.encoded_len())
 }
 
+/// Estimates the memory of a queued event whose encoding has `encoded` bytes. The lists in an executor's status can take
+/// sixty times as much memory as their encoding.
+fn queued_bytes(event: &Event, encoded: usize) -> usize {
+    let status = event.update.as_ref().map_or(0, |update| status_bytes(&update.status));
+    size_of::<Event>() + encoded.max(status)
+}
+
 impl<L: Log> Leader<L> {
     pub(super) fn deliver_event(&mut self, stream: StreamId, mut event: Box<Event>) {
         let Some(events) = self.streams.get(&stream) else { return };
@@ -69,8 +76,7 @@ impl<L: Log> Leader<L> {
             tracing::debug!(stream = stream.0, "dropped an event: the framework reads too slowly");
             return;
         }
-        // Add the size of the struct, because a small event takes more memory than its encoding.
-        let bytes = encoded + size_of::<Event>();
+        let bytes = queued_bytes(&event, encoded);
         if let Err(full) = events.send(event, bytes) {
             return self.end_slow_stream(stream, full);
         }
@@ -151,5 +157,11 @@ mod tests {
         let mut event = update_with(vec![network]);
         assert!(fit(&mut event).is_some_and(|bytes| bytes < 1000));
         assert!(event.update.expect("an update").status.uuid.is_some());
+    }
+
+    #[test]
+    fn counts_queued_status_by_its_memory() {
+        let event = update_with(vec![NetworkInfo::default(); 1000]);
+        assert!(queued_bytes(&event, event.encoded_len()) > 1000 * size_of::<NetworkInfo>());
     }
 }
