@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use mezzo_access::Caller;
 use mezzo_proto::v1::master::event::Type;
 use tokio::sync::{Notify, watch};
@@ -320,6 +321,10 @@ impl Watch {
     /// Returns the reason why the subscription ended.
     pub(crate) async fn records(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         loop {
+            // Check this first: a subscriber that always has unread events never reaches the `select!` below.
+            if self.cut.notified().now_or_never().is_some() {
+                return Err(CloseReason::Oldest);
+            }
             let waiting = self.take()?;
             if !waiting.is_empty() {
                 return Ok(waiting);

@@ -244,3 +244,14 @@ async fn subscriber_takes_large_backlog_in_parts() {
         assert_eq!(watch.records().await.expect("goes on").len(), 1);
     }
 }
+
+/// Regression test: a subscriber that stayed behind kept its permissions after the ACLs had changed.
+#[tokio::test]
+async fn disconnects_subscriber_that_has_unread_events() {
+    let view = View::default();
+    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    view.cut_off_listeners();
+    view.apply(framework("f"));
+    view.pass().await;
+    assert_eq!(watch.records().await, Err(CloseReason::Oldest));
+}
