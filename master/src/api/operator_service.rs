@@ -249,7 +249,7 @@ async fn next(watch: &mut Watch) -> Result<Vec<Encoded>, CloseReason> {
 }
 
 fn ended(watch: &Watch, cut: &CloseReason) -> Status {
-    tracing::info!(subscriber = watch.id, reason = %cut, "closing a stream of operator events");
+    watch.log_closing(cut);
     let code = match cut {
         CloseReason::Slow { .. } | CloseReason::Oldest => Code::ResourceExhausted,
         CloseReason::Ended => Code::Unavailable,

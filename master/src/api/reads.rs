@@ -114,7 +114,7 @@ impl Events {
                     self.pieces = records.into_iter();
                 }
                 Err(cut) => {
-                    tracing::info!(subscriber = self.watch.id, reason = %cut, "closing a stream of operator events");
+                    self.watch.log_closing(&cut);
                     return None;
                 }
             }

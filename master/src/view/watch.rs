@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use mezzo_access::Caller;
+use mezzo_access::{Caller, may_log_refusal};
 use mezzo_proto::v1::master::event::Type;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
@@ -45,6 +45,8 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 /// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is sent as a single HTTP
 /// chunk.
 const ONE_PIECE: usize = 1024 * 1024;
+/// Approximate length of a log line about a closed subscription, for the log's rate limit.
+const LOG_LINE_BYTES: usize = 160;
 
 /// Reason why a subscription ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -233,13 +235,15 @@ impl View {
         if listeners.len() > self.hub.listeners_max
             && let Some(surplus) = take_surplus(&mut listeners)
         {
-            tracing::info!(
-                subscriber = surplus.id,
-                principal = surplus.principal,
-                limit = self.hub.listeners_max,
-                "too many subscribers of operator events; closing the oldest subscription of the \
-                 principal that has the most subscriptions"
-            );
+            if may_log_refusal(caller.name(), LOG_LINE_BYTES) {
+                tracing::info!(
+                    subscriber = surplus.id,
+                    principal = surplus.principal,
+                    limit = self.hub.listeners_max,
+                    "too many subscribers of operator events; closing the oldest subscription of \
+                     the principal that has the most subscriptions"
+                );
+            }
             // The notification is not lost if the subscriber is busy: `Notify` stores it until the subscriber polls.
             surplus.cut.notify_one();
         }
@@ -255,6 +259,7 @@ impl View {
         Watch {
             view: self.clone(),
             id,
+            principal: caller.principal(),
             encoding,
             snapshot: Some(snapshot.seen_by(caller)),
             viewer: Viewer::of(caller),
@@ -284,7 +289,8 @@ fn take_surplus(listeners: &mut VecDeque<Listener>) -> Option<Listener> {
 #[derive(Debug)]
 pub(crate) struct Watch {
     view: View,
-    pub(crate) id: u64,
+    id: u64,
+    principal: Option<String>,
     encoding: Encoding,
     snapshot: Option<Snapshot>,
     viewer: Option<Viewer>,
@@ -351,6 +357,13 @@ impl Watch {
     pub(crate) async fn messages(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         self.singly = true;
         Ok(self.records().await?.iter().map(message).collect())
+    }
+
+    /// Logs why the subscription ended, with a rate limit.
+    pub(crate) fn log_closing(&self, reason: &CloseReason) {
+        if may_log_refusal(self.principal.as_deref(), LOG_LINE_BYTES) {
+            tracing::info!(subscriber = self.id, %reason, "closing a stream of operator events");
+        }
     }
 
     fn take(&mut self) -> Result<Vec<Bytes>, CloseReason> {
