@@ -122,15 +122,16 @@ fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
     for (state, name) in REACHED {
         readings.counter(name, at(&statistics.tasks_reached, state));
     }
+    let registered_agents = statistics.agents_connected + statistics.agents_disconnected;
     for (name, value) in [
         ("master/frameworks_connected", statistics.frameworks_connected),
         ("master/frameworks_active", statistics.frameworks_connected),
         ("master/frameworks_disconnected", statistics.frameworks_disconnected),
         ("master/frameworks_inactive", statistics.frameworks_disconnected),
         ("master/slaves_connected", statistics.agents_connected),
-        ("master/slaves_active", statistics.agents_connected),
+        ("master/slaves_active", statistics.agents_active),
         ("master/slaves_disconnected", statistics.agents_disconnected),
-        ("master/slaves_inactive", statistics.agents_disconnected),
+        ("master/slaves_inactive", registered_agents - statistics.agents_active),
         ("master/slaves_unreachable", statistics.agents_unreachable),
         ("master/outstanding_offers", statistics.outstanding_offers),
     ] {

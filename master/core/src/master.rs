@@ -167,6 +167,7 @@ impl Master {
             frameworks_connected: count(connected),
             frameworks_disconnected: count(disconnected),
             agents_connected: count(agents.connected),
+            agents_active: count(agents.active),
             agents_disconnected: count(agents.disconnected),
             agents_unreachable: count(agents.unreachable),
             outstanding_offers: count(self.offers.len()),

@@ -150,6 +150,8 @@ pub struct Statistics {
     pub frameworks_connected: i64,
     pub frameworks_disconnected: i64,
     pub agents_connected: i64,
+    /// Number of connected agents that are not deactivated.
+    pub agents_active: i64,
     pub agents_disconnected: i64,
     pub agents_unreachable: i64,
     pub outstanding_offers: i64,

@@ -295,3 +295,22 @@ fn long_framework_name_is_truncated() {
     assert_eq!(rig.view.framework_figures(1).remove(0).name, "€".repeat(42));
     assert!(rig.snapshot().keys().all(|name| name.len() < 1000));
 }
+
+#[test]
+fn deactivated_agent_counts_as_inactive() {
+    use mezzo_master_core::OperatorCommand;
+
+    let mut rig = Rig::new();
+    rig.people("f", "cpus:1;mem:64");
+    let counts = |rig: &Rig| {
+        let snapshot = rig.snapshot();
+        ["connected", "active", "inactive"].map(|state| snapshot[&format!("master/slaves_{state}")])
+    };
+    assert_eq!(counts(&rig), [1.0, 1.0, 0.0]);
+    let agents = rig.view.snapshot().slaves(None).concat();
+    let agents: serde_json::Value = serde_json::from_slice(&agents).expect("JSON");
+    let id = agents["slaves"][0]["id"].as_str().expect("an id");
+    let command = Box::new(OperatorCommand::Deactivate(id.into()));
+    rig.input(Input::Command { request: RequestId(9), command });
+    assert_eq!(counts(&rig), [1.0, 0.0, 1.0]);
+}

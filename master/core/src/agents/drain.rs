@@ -105,8 +105,7 @@ impl Master {
         deactivated: bool,
         drain: Option<(v1::DrainInfo, i64)>,
     ) -> Position {
-        let Some(agent) = self.agents.get_mut(id) else { return Position(0) };
-        agent.deactivated = deactivated;
+        let Some(agent) = self.agents.set_deactivated(id, deactivated) else { return Position(0) };
         agent.drain = drain;
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns() {
             Some(since) => (agent_record::State::Unreachable, since),

@@ -37,6 +37,8 @@ pub(crate) struct Agents {
     /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
+    /// Connections of the agents that an operator deactivated.
+    deactivated_links: BTreeSet<LinkId>,
     /// Agents that are known from the registry and have not reregistered since the master failover.
     recovered: BTreeSet<AgentId>,
     /// Number of agents in `recovered` at the time when this master became the leader.
@@ -55,6 +57,7 @@ pub(crate) struct Agents {
 /// Number of agents in each state, for the metrics.
 pub(crate) struct AgentCounts {
     pub(crate) connected: usize,
+    pub(crate) active: usize,
     pub(crate) disconnected: usize,
     pub(crate) unreachable: usize,
 }
@@ -85,7 +88,8 @@ impl Agents {
         let (connected, unreachable) = (self.by_link.len(), self.unreachable.len());
         let away = unreachable + self.recovered.len();
         let disconnected = self.by_id.len() - connected - away;
-        AgentCounts { connected, disconnected, unreachable }
+        let active = connected - self.deactivated_links.len();
+        AgentCounts { connected, active, disconnected, unreachable }
     }
 
     /// Adds an agent that registered on `link`.
@@ -93,6 +97,9 @@ impl Agents {
         agent.link = Some(link);
         agent.since_unix_ns = now.unix_ns;
         self.by_link.insert(link, agent.id.clone());
+        if agent.deactivated {
+            self.deactivated_links.insert(link);
+        }
         self.insert(agent);
     }
 
@@ -122,6 +129,7 @@ impl Agents {
         self.budgets.remove(&agent);
         if let Some(link) = agent.link {
             self.by_link.remove(&link);
+            self.deactivated_links.remove(&link);
         }
         if let Some(ticket) = agent.removal {
             self.removals.remove(ticket);
@@ -139,6 +147,7 @@ impl Agents {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
         self.by_link.remove(&link);
+        self.deactivated_links.remove(&link);
         agent.since_unix_ns = now.unix_ns;
         self.budgets.remove(agent);
         agent.away_since_unix_ns = Some(now.unix_ns);
@@ -156,6 +165,24 @@ impl Agents {
         agent.away_since_unix_ns.get_or_insert(now.unix_ns);
         agent.keep_identity();
         self.budgets.add(agent);
+        Some(agent)
+    }
+
+    /// Deactivates or reactivates an agent.
+    pub(crate) fn set_deactivated(
+        &mut self,
+        id: &AgentId,
+        deactivated: bool,
+    ) -> Option<&mut Agent> {
+        let agent = self.by_id.get_mut(id)?;
+        agent.deactivated = deactivated;
+        if let Some(link) = agent.link {
+            if deactivated {
+                self.deactivated_links.insert(link);
+            } else {
+                self.deactivated_links.remove(&link);
+            }
+        }
         Some(agent)
     }
 
@@ -267,6 +294,7 @@ impl Agents {
                 (None, Some(since)) => drop(expected.unreachable.insert((since, id.clone()))),
                 (None, None) => {}
             }
+            expected.deactivated_links.extend(agent.link.filter(|_| agent.deactivated));
             if let Some(ticket) = agent.removal {
                 removals.insert(ticket, id.clone());
             }
@@ -276,7 +304,8 @@ impl Agents {
                 ));
             }
         }
-        if self.by_link != expected.by_link {
+        if self.by_link != expected.by_link || self.deactivated_links != expected.deactivated_links
+        {
             return broken(
                 "the index of agent connections does not match the agent records".to_owned(),
             );
