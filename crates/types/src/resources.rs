@@ -37,6 +37,13 @@ impl Resources {
         Resources(None)
     }
 
+    /// Sums a long list of resources in O(n log n). Inserting them in another order would take quadratic time.
+    pub fn from_unsorted<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Resources {
+        let mut sorted = Vec::from_iter(resources);
+        sorted.sort_by(|left, right| left.order(right));
+        sorted.into_iter().cloned().collect()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.list().is_empty()
     }

@@ -6,7 +6,7 @@ use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::response::{get_executors, get_frameworks};
 use mezzo_proto::v1::scheduler::OfferConstraints;
-use mezzo_types::{FrameworkId, Quantities};
+use mezzo_types::{FrameworkId, Quantities, Resources};
 use prost::Message;
 
 use super::agent::{Counts, count, state_counts};
@@ -172,7 +172,9 @@ impl FrameworkEntry {
             object.text("principal", principal);
         }
         object.field("resources", |out| {
-            legacy::resources(out, &(self.allocated.total() + self.offered.total()));
+            let (allocated, offered) = (self.allocated.total(), self.offered.total());
+            let held = Resources::from_unsorted(allocated.iter().chain(offered.iter()));
+            legacy::resources(out, &held);
         });
         if let Some(since) = self.facts.reregistered_unix_ns {
             legacy::time(object, "reregistered_time", since);

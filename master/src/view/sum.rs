@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_types::{Resource, Resources, Value};
+use mezzo_types::{ReservationKind, Resource, Resources, Value};
 use prost::Message;
 
 use super::role::Direction;
@@ -16,8 +16,13 @@ pub(super) struct Sum {
     others: BTreeMap<Vec<u8>, (Resource, u32)>,
 }
 
+/// Returns whether a resource belongs in `Sum::amounts`. That list must stay short, because each change takes linear time.
+/// Dynamic reservations are excluded: a framework can have hundreds of different ones on each agent.
 fn is_amount(resource: &Resource) -> bool {
-    matches!(resource.value, Value::Scalar(_)) && resource.disk.is_none() && !resource.shared
+    matches!(resource.value, Value::Scalar(_))
+        && resource.disk.is_none()
+        && !resource.shared
+        && resource.reservations.iter().all(|level| level.kind == ReservationKind::Static)
 }
 
 impl Sum {
@@ -62,20 +67,18 @@ impl Sum {
 
     /// Returns the sum. A shared volume appears once.
     pub(super) fn total(&self) -> Resources {
-        let mut total = self.amounts.clone();
-        for (resource, count) in self.others.values() {
-            let times = if resource.shared { 1 } else { *count };
-            let ranges_or_set = !matches!(resource.value, Value::Scalar(_));
-            for _ in 0..if ranges_or_set { 1 } else { times } {
-                total.insert(resource.clone());
-            }
-        }
-        total
+        let others = self.others.values().flat_map(|(resource, count)| {
+            let is_added = !resource.shared && matches!(resource.value, Value::Scalar(_));
+            std::iter::repeat_n(resource, if is_added { *count as usize } else { 1 })
+        });
+        &self.amounts + &Resources::from_unsorted(others)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use mezzo_types::{Labels, Reservation};
+
     use super::*;
 
     fn parse(text: &str) -> Resources {
@@ -97,5 +100,24 @@ mod tests {
         assert_eq!(sum.total(), parse("mem:1"));
         sum.subtract(&parse(parts[2]));
         assert!(sum.is_empty());
+    }
+
+    #[test]
+    fn keeps_dynamic_reservations_out_of_flat_list() {
+        let reserved = |label: u32| {
+            parse("cpus:1").push_reservation(&Reservation {
+                role: "a".into(),
+                kind: ReservationKind::Dynamic,
+                principal: None,
+                labels: Labels::new([(label.to_string(), None)]),
+            })
+        };
+        let mut sum = Sum::default();
+        for label in [2, 10, 2, 1] {
+            sum.add(&reserved(label));
+        }
+        sum.subtract(&reserved(1));
+        assert!(sum.amounts.is_empty());
+        assert_eq!(sum.total(), reserved(2) + reserved(2) + reserved(10));
     }
 }
