@@ -120,7 +120,7 @@ fn of_type(kind: event::Type, body: &[u8]) -> Bytes {
 }
 
 /// Encodes `body` as the length-delimited protobuf field with this `number`.
-pub(super) fn field(number: u32, body: &[u8]) -> Bytes {
+fn field(number: u32, body: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(10 + body.len());
     prost::encoding::encode_varint(u64::from(number << 3 | 2), &mut bytes);
     prost::encoding::encode_varint(body.len() as u64, &mut bytes);

@@ -3,16 +3,15 @@
 
 use std::pin::Pin;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, StatusCode};
 use mezzo_access::Authenticated;
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
-use mezzo_http_server::Messages;
+use mezzo_http_server::{Messages, send_messages};
 use mezzo_proto::grpc::decode;
 use mezzo_proto::v1::executor::{Call, CallResult, ConnectRequest, call};
-use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -23,17 +22,21 @@ use super::{Context, MAX_EXECUTOR_BYTES, executor};
 /// Maximum number of unread call results; beyond it the executor's next call is not read.
 const RESULTS_MAX: usize = 256;
 
-// Field numbers of `executor::ConnectResponse`.
-const RESPONSE_EVENT: u32 = 1;
-const RESPONSE_RESULT: u32 = 2;
-
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     context: Context,
 }
 
-/// Encoded `ConnectResponse`s.
-pub(super) type Responses = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+/// An `executor::ConnectResponse` whose event is already encoded. Exactly one field is set.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct RawResponse {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    event: Option<Bytes>,
+    #[prost(message, optional, tag = "2")]
+    result: Option<CallResult>,
+}
+
+pub(super) type Responses = Pin<Box<dyn Stream<Item = Result<RawResponse, Status>> + Send>>;
 
 impl Api {
     pub(super) fn new(context: Context) -> Self {
@@ -79,17 +82,15 @@ impl Api {
         // The event stream owns `ended`. When the stream ends or is dropped, `over` resolves and `read_calls` stops.
         let (ended, over) = oneshot::channel::<()>();
         tokio::spawn(read_calls(calls, self.clone(), authorization, over, results));
-        let events = executor::events(subscription).map(|event| {
-            executor::field(RESPONSE_EVENT, &executor::encode(&event, Encoding::Protobuf))
+        let events = executor::events(subscription).map(|event| RawResponse {
+            event: Some(executor::encode(&event, Encoding::Protobuf)),
+            result: None,
         });
         let end = futures::stream::once(async move { drop(ended) });
-        let events = events.chain(end.filter_map(|()| std::future::ready(None::<Bytes>)));
-        let results = ReceiverStream::new(receiver).map(|result| {
-            let mut bytes = BytesMut::new();
-            bytes.put(executor::field(RESPONSE_RESULT, &result.encode_to_vec()));
-            bytes.freeze()
-        });
-        Ok(Response::new(Box::pin(futures::stream::select(events, results).map(Ok))))
+        let events = events.chain(end.filter_map(|()| std::future::ready(None::<RawResponse>)));
+        let results = ReceiverStream::new(receiver)
+            .map(|result| RawResponse { event: None, result: Some(result) });
+        Ok(send_messages(futures::stream::select(events, results).map(Ok)))
     }
 
     async fn carry_out(&self, authorization: Option<&HeaderValue>, call: Call) -> (u32, String) {
@@ -141,5 +142,65 @@ async fn read_calls(
         if results.send(CallResult { seq, code, message }).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::{Body, BodyDataStream};
+    use mezzo_agent_core::{ExecutorEvent, ExecutorStreamId, Input};
+    use mezzo_proto::v1::executor::{ConnectResponse, Event, connect_response, event};
+    use prost::Message;
+    use tower::ServiceExt;
+
+    use super::*;
+    use crate::api::router;
+    use crate::event_loop::executors::{ExecutorHandle, Executors};
+    use crate::view::View;
+
+    /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's side and the response's body.
+    async fn subscribed(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
+        let (handle, mut messages) = ExecutorHandle::new();
+        let context = Context { executors: handle, ..Context::idle(View::default()) };
+        let subscribe = Call {
+            r#type: Some(call::Type::Subscribe as i32),
+            subscribe: Some(call::Subscribe::default()),
+            ..Call::default()
+        };
+        let mut body = Vec::new();
+        for call in [subscribe].into_iter().chain(calls) {
+            let message = ConnectRequest { seq: 1, call: Some(call) }.encode_to_vec();
+            body.push(0_u8);
+            body.extend(u32::try_from(message.len()).unwrap().to_be_bytes());
+            body.extend(message);
+        }
+        let request = http::Request::post("/mezzo.v1.executor.Executor/Connect");
+        let request = request.body(Body::from(body)).unwrap();
+        let response = tokio::spawn(router(context).await.unwrap().oneshot(request));
+        let mut executors = Executors::new();
+        let input = executors.take(messages.recv().await.unwrap());
+        let Input::ExecutorCall { request, stream: Some(stream), .. } = input else {
+            panic!("SUBSCRIBE comes first: {input:?}")
+        };
+        executors.answer(request, Ok(ExecutorAnswer::Subscribed));
+        (executors, stream, response.await.unwrap().unwrap().into_body().into_data_stream())
+    }
+
+    /// The attack: a framework sends one large message to each of its executors, and each stream keeps a buffer of that
+    /// size.
+    #[tokio::test]
+    async fn stream_keeps_no_memory_of_sent_event() {
+        let (mut executors, stream, mut body) = subscribed(Vec::new()).await;
+        let accepted = body.next().await.unwrap().unwrap();
+        let accepted = ConnectResponse::decode(&accepted[5..]).unwrap().message;
+        let result = CallResult { seq: 1, code: 200, message: String::new() };
+        assert_eq!(accepted, Some(connect_response::Message::Result(result)));
+        let message = Some(event::Message { data: vec![7; 100_000].into() });
+        let event = Event { message, ..Event::default() };
+        assert!(executors.send(stream, ExecutorEvent::Other(event.clone()), |_| None));
+        let sent = body.next().await.unwrap().unwrap();
+        assert!(sent.is_unique());
+        let sent = ConnectResponse::decode(&sent[5..]).unwrap().message;
+        assert_eq!(sent, Some(connect_response::Message::Event(event)));
     }
 }

@@ -2,21 +2,18 @@
 //! of a task must reach the executor, and re-encoding a decoded task would drop them.
 
 use std::convert::Infallible;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::{BufMut, Bytes};
 use futures::future::{BoxFuture, FutureExt};
 use http::{Request, Response};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::executor::{ConnectRequest, executor_server};
-use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic::codegen::{Body, Service, StdError};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Status, Streaming};
 
-use super::executor_grpc::{Api, Responses};
+use super::executor_grpc::{Api, RawResponse, Responses};
 
 /// The one method of the service.
 const CONNECT: &str = "/mezzo.v1.executor.Executor/Connect";
@@ -56,8 +53,7 @@ where
                 let message = format!("unknown method '{}'", request.uri().path());
                 return Ok(Status::unimplemented(message).into_http());
             }
-            let mut grpc = Grpc::new(EncodedCodec::default())
-                .apply_max_message_size_config(None, Some(usize::MAX));
+            let mut grpc = Grpc::new(CheckedCodec::<RawResponse, ConnectRequest>::default());
             Ok(grpc.streaming(connect, request).await)
         }
         .boxed()
@@ -67,45 +63,12 @@ where
 struct Connect(Arc<Api>);
 
 impl StreamingService<ConnectRequest> for Connect {
-    type Response = Bytes;
+    type Response = RawResponse;
     type ResponseStream = Responses;
     type Future = BoxFuture<'static, Result<tonic::Response<Responses>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Streaming<ConnectRequest>>) -> Self::Future {
         let api = Arc::clone(&self.0);
         async move { api.connect(request).await }.boxed()
-    }
-}
-
-/// A codec that validates incoming messages and sends pre-encoded messages.
-#[derive(Clone, Debug, Default)]
-struct EncodedCodec(PhantomData<Bytes>);
-
-impl Codec for EncodedCodec {
-    type Encode = Bytes;
-    type Decode = ConnectRequest;
-    type Encoder = EncodedCodec;
-    type Decoder = CheckedCodec<ConnectRequest, ConnectRequest>;
-
-    fn encoder(&mut self) -> Self::Encoder {
-        EncodedCodec::default()
-    }
-
-    fn decoder(&mut self) -> Self::Decoder {
-        CheckedCodec::default()
-    }
-}
-
-impl Encoder for EncodedCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(message);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::default()
     }
 }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use futures::stream::Stream;
 use http::StatusCode;
 use mezzo_access::Caller;
+use mezzo_http_server::send_messages;
 use mezzo_proto::v1::agent::operator_server::Operator;
 use mezzo_proto::v1::agent::{
     Call, FileChunk, ReadFileRequest, Response as OperatorResponse, StatisticsRequest,
@@ -51,7 +52,7 @@ impl Operator for Api {
             let chunk = reader.next().await?;
             Some((chunk.map_err(failed), reader))
         });
-        Ok(Response::new(Box::pin(chunks)))
+        Ok(send_messages(chunks))
     }
 
     async fn statistics(

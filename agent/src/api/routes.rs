@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::{Caller, known_endpoint};
 use mezzo_authorization::Action;
-use mezzo_http_server::{SMALL_MESSAGE_BYTES, detach_messages};
+use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 
@@ -72,6 +72,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         .prepare()
         .into_axum_router()
         .layer(axum::middleware::map_request(detach_messages))
+        .layer(axum::middleware::map_response(attach_messages))
         .with_state(());
     Ok(routes.fallback_service(axum::routing::any(dispatch).with_state(context)))
 }
