@@ -21,6 +21,9 @@ use super::{Context, MAX_EXECUTOR_BYTES, executor};
 
 /// Maximum number of unread call results; beyond it the executor's next call is not read.
 const RESULTS_MAX: usize = 256;
+/// Maximum length of the message in a call's result. Errors can repeat fields of the call, and an executor can leave
+/// [`RESULTS_MAX`] results unread.
+const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
 pub(super) struct Api {
@@ -138,7 +141,12 @@ async fn read_calls(
         else {
             return;
         };
-        let (code, message) = api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
+        let (code, mut message) =
+            api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        message.shrink_to_fit();
+        // An executor that reads no results waits here for as long as it likes, so it must hold no memory of the budget.
+        calls.release();
         if results.send(CallResult { seq, code, message }).await.is_err() {
             return;
         }
@@ -149,6 +157,7 @@ async fn read_calls(
 mod tests {
     use axum::body::{Body, BodyDataStream};
     use mezzo_agent_core::{ExecutorEvent, ExecutorStreamId, Input};
+    use mezzo_proto::v1;
     use mezzo_proto::v1::executor::{ConnectResponse, Event, connect_response, event};
     use prost::Message;
     use tower::ServiceExt;
@@ -202,5 +211,25 @@ mod tests {
         assert!(sent.is_unique());
         let sent = ConnectResponse::decode(&sent[5..]).unwrap().message;
         assert_eq!(sent, Some(connect_response::Message::Event(event)));
+    }
+
+    /// The attack: an executor sends calls whose errors repeat a huge id, and reads no results.
+    #[tokio::test]
+    async fn truncates_message_of_result() {
+        let status = v1::TaskStatus {
+            uuid: Some(vec![1; 16].into()),
+            executor_id: Some(v1::ExecutorId { value: "x".repeat(100_000) }),
+            ..v1::TaskStatus::default()
+        };
+        let update = Call {
+            r#type: Some(call::Type::Update as i32),
+            update: Some(call::Update { status }),
+            ..Call::default()
+        };
+        let (mut executors, stream, body) = subscribed(vec![update]).await;
+        executors.close(stream);
+        let chunks: Vec<_> = body.collect().await;
+        let bytes: usize = chunks.into_iter().map(|chunk| chunk.unwrap().len()).sum();
+        assert!((MESSAGE_BYTES_MAX..2 * MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 }
