@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use mezzo_authorization::Denied;
-use mezzo_http_server::{Charge, read_body};
+use mezzo_http_server::{Busy, Charge, read_body};
 use mezzo_proto::Required;
 use mezzo_proto::json::{self, JsonMessage};
 
@@ -115,6 +115,12 @@ impl Refusal {
 impl From<Denied> for Refusal {
     fn from(denied: Denied) -> Self {
         Refusal { code: StatusCode::FORBIDDEN, message: format!("{denied}\n") }
+    }
+}
+
+impl From<Busy> for Refusal {
+    fn from(busy: Busy) -> Self {
+        Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: busy.to_string() }
     }
 }
 

@@ -22,8 +22,8 @@ mod virtual_path;
 
 use mezzo_access::ExecutorTokens;
 use mezzo_agent_images::Images;
-use mezzo_http_server::{Budget, Limits};
-use mezzo_proto::v1;
+use mezzo_http_server::{Budget, Charge, Limits};
+use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
 use tokio::sync::watch;
@@ -34,6 +34,7 @@ pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED, endpoint, router, under};
 
+use self::encoding::Refusal;
 use crate::event_loop::executors::ExecutorHandle;
 use crate::meter::Meter;
 use crate::view::View;
@@ -70,6 +71,13 @@ pub(crate) struct Context {
     pub(crate) flags: Vec<v1::Flag>,
     /// Start time of the agent, in seconds since 1970.
     pub(crate) start_time: f64,
+}
+
+impl Context {
+    /// Reserves the memory of a decoded request in the budget. Keep the charge while the request waits for its turn.
+    fn charge(&self, request: &impl Required) -> Result<Charge, Refusal> {
+        Ok(self.budget.charge(memory_of(request))?)
+    }
 }
 
 #[cfg(test)]

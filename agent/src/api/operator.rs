@@ -52,13 +52,10 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
             Encoding::Protobuf => response.encode_to_vec(),
         })
     };
-    let Some(body) = invoke(&context, &caller, &call, encode).await? else {
+    let Some(body) = invoke(&context, &caller, call, encode).await? else {
         return Ok(StatusCode::OK.into_response());
     };
-    let body = answer_body(body.into(), &context.budget).map_err(|busy| Refusal {
-        code: StatusCode::SERVICE_UNAVAILABLE,
-        message: busy.to_string(),
-    })?;
+    let body = answer_body(body.into(), &context.budget)?;
     Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
 }
 
@@ -67,7 +64,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
 pub(super) async fn invoke<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
-    call: &Call,
+    call: Call,
     write: impl FnOnce(OperatorResponse) -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let kind = call.r#type();
@@ -85,8 +82,13 @@ pub(super) async fn invoke<T: Send + 'static>(
                 get_frameworks: Some(view.frameworks()),
             });
         },
-        _ => return invoke_other(context, caller, call).await.map(write),
+        _ => {
+            let _charge = context.charge(&call)?;
+            return invoke_other(context, caller, &call).await.map(write);
+        }
     };
+    // These calls use only their type. The other fields could take much memory while the call waits for its turn.
+    drop(call);
     let (view, caller) = (context.view.clone(), caller.clone());
     let list = move || {
         let mut response = OperatorResponse { r#type: response_type(kind), ..Default::default() };
@@ -269,9 +271,24 @@ mod tests {
         ] {
             let call = Call { r#type: Some(kind as i32), ..Call::default() };
             let write = |response: OperatorResponse| (response.r#type(), thread::current().id());
-            let (answered, thread) = invoke(&context, &caller, &call, write).await.unwrap();
+            let (answered, thread) = invoke(&context, &caller, call, write).await.unwrap();
             assert_eq!(answered.as_str_name(), kind.as_str_name());
             assert_ne!(thread, thread::current().id(), "{kind:?}");
         }
+    }
+
+    /// The attack: a principal without permissions queues small calls that are huge once they are decoded.
+    #[tokio::test]
+    async fn counts_decoded_call_in_memory_budget() {
+        let (context, caller) =
+            (Context::idle(View::default()), Caller::new(None, Default::default()));
+        let excluded_images = vec![v1::Image::default(); 50_000];
+        let call = Call {
+            r#type: Some(Type::GetContainers as i32),
+            prune_images: Some(v1::agent::call::PruneImages { excluded_images }),
+            ..Call::default()
+        };
+        let refusal = invoke(&context, &caller, call, drop).await.unwrap_err();
+        assert_eq!(refusal.code, StatusCode::SERVICE_UNAVAILABLE);
     }
 }

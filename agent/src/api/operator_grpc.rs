@@ -36,7 +36,7 @@ type Chunks = Pin<Box<dyn Stream<Item = Result<FileChunk, Status>> + Send>>;
 impl Operator for Api {
     async fn invoke(&self, request: Request<Call>) -> Result<Response<OperatorResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        invoke(&self.context, &caller, request.get_ref(), Response::new).await.map_err(refused)
+        invoke(&self.context, &caller, request.into_inner(), Response::new).await.map_err(refused)
     }
 
     type ReadFileStream = Chunks;
@@ -46,6 +46,7 @@ impl Operator for Api {
         request: Request<ReadFileRequest>,
     ) -> Result<Response<Chunks>, Status> {
         let caller = Caller::of(request.extensions());
+        let _charge = self.context.charge(request.get_ref()).map_err(refused)?;
         let reader =
             self.context.files.read(&caller, request.into_inner()).await.map_err(failed)?;
         let chunks = futures::stream::unfold(reader, async |mut reader| {
@@ -60,6 +61,7 @@ impl Operator for Api {
         request: Request<StatisticsRequest>,
     ) -> Result<Response<StatisticsResponse>, Status> {
         let caller = Caller::of(request.extensions());
+        let _charge = self.context.charge(request.get_ref()).map_err(refused)?;
         let answer = statistics::of_tasks(&self.context, &caller, request.into_inner()).await;
         answer.map(Response::new).map_err(refused)
     }
@@ -74,6 +76,7 @@ pub(super) fn refused(Refusal { code, message }: Refusal) -> Status {
         StatusCode::NOT_FOUND => Status::not_found(message),
         StatusCode::CONFLICT => Status::failed_precondition(message),
         StatusCode::NOT_IMPLEMENTED => Status::unimplemented(message),
+        StatusCode::SERVICE_UNAVAILABLE => Status::resource_exhausted(message),
         _ => Status::unknown(message),
     }
 }
