@@ -25,7 +25,7 @@ pub(crate) fn is_grpc_path(path: &str) -> bool {
 
 /// Returns whether the gRPC method at `path` takes exactly one message. In the public API, only the methods named
 /// `Connect` take a stream.
-fn takes_one_message(path: &str) -> bool {
+pub(crate) fn takes_one_message(path: &str) -> bool {
     path.starts_with("/mezzo.v1.") && !path.ends_with("/Connect")
 }
 
@@ -218,7 +218,7 @@ where
     }
 
     fn is_end_stream(&self) -> bool {
-        self.last.is_none() && self.body.is_end_stream()
+        self.last.is_none() && (self.has_ended || self.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -14,6 +14,7 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 
+use crate::frames::takes_one_message;
 use crate::limits::ANSWERS;
 
 /// The response slots of one connection, shared by all clones.
@@ -44,7 +45,9 @@ impl ResponseSlots {
         }
         let (slots, slot) = (PollSemaphore::new(self.0), Arc::new(Slot::new()));
         let of_body = Arc::downgrade(&slot);
-        let arriving = |body| Arriving { body, has_ended: false, slots, slot: of_body };
+        let is_single = takes_one_message(request.uri().path());
+        let arriving =
+            |body| Arriving { body, has_ended: false, is_single, last: None, slots, slot: of_body };
         let answer = answer(request.map(|body| Body::new(arriving(body)))).await;
         drop(slot);
         answer
@@ -56,6 +59,10 @@ impl ResponseSlots {
 struct Arriving {
     body: Body,
     has_ended: bool,
+    /// True if the body is a single gRPC message. Its last frame is held back until the request has a slot. tonic would
+    /// otherwise decode the message before the wait, and no budget counts the decoded message.
+    is_single: bool,
+    last: Option<Frame<Bytes>>,
     slots: PollSemaphore,
     /// Storage for the request's permit to prepare a response. The storage is dropped when the response starts. A body
     /// that is still arriving then belongs to a streaming call, which needs no permit.
@@ -72,10 +79,18 @@ impl HttpBody for Arriving {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         if !self.has_ended {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-            self.has_ended = frame.is_none();
-            // Turn the end of the body into an empty frame. That frame tells a reader that the whole body has
-            // arrived, so the reader does not apply its body timeout while the request waits for a slot.
-            return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
+            match frame {
+                Some(Ok(last)) if self.is_single && self.body.is_end_stream() => {
+                    self.has_ended = true;
+                    self.last = Some(last);
+                }
+                frame => {
+                    self.has_ended = frame.is_none();
+                    // Turn the end of the body into an empty frame. That frame tells a reader that the whole body has
+                    // arrived, so the reader does not apply its body timeout while the request waits for a slot.
+                    return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
+                }
+            }
         }
         if let Some(slot) = self.slot.upgrade()
             && slot.get().is_none()
@@ -83,14 +98,39 @@ impl HttpBody for Arriving {
             let taken = ready!(self.slots.poll_acquire(context));
             slot.get_or_init(|| taken);
         }
-        Poll::Ready(None)
+        Poll::Ready(self.last.take().map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.has_ended
+        self.has_ended && self.last.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    /// The attack: a thousand small gRPC requests wait for a slot, and each is huge once it is decoded.
+    #[tokio::test]
+    async fn grpc_message_is_incomplete_until_request_has_slot() {
+        let slots = ResponseSlots::new();
+        let all = u32::try_from(ANSWERS).unwrap();
+        let taken = Arc::clone(&slots.0).acquire_many_owned(all).await.unwrap();
+        let request = Request::post("/mezzo.v1.agent.Operator/Invoke");
+        let request = request.body(Body::from("message")).unwrap();
+        let read = |request: Request<Body>| async move {
+            let mut body = request.into_body();
+            body.frame().await.unwrap().unwrap().into_data().unwrap()
+        };
+        let mut answer = std::pin::pin!(slots.answering(request, read));
+        assert!(futures::poll!(answer.as_mut()).is_pending());
+        drop(taken);
+        assert_eq!(answer.await, "message");
     }
 }

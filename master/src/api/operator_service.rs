@@ -125,8 +125,7 @@ where
     }
 }
 
-/// Decodes a call in its handler. tonic would decode the call before the request waits for a response slot of its
-/// connection, and no budget would count the decoded call during that wait.
+/// Decodes a call, and drops the fields that the call does not use.
 fn decode_call(message: Bytes) -> Result<Call, Status> {
     mezzo_proto::grpc::decode(&message).map(reads::without_unused_fields)
 }
