@@ -7,7 +7,7 @@
 //! - below [`FRAMEWORK_SLOTS`], a launch gets a slot if its framework has no slot yet;
 //! - below [`SLOTS`], a launch gets a slot if its principal has no slot yet.
 //!
-//! The third threshold is needed because one principal can register many frameworks.
+//! One principal can register many frameworks. That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +19,8 @@ use tokio::sync::oneshot;
 const SHARED_SLOTS: usize = 8;
 /// A framework without a download slot gets its first slot while fewer than this many slots are in use.
 const FRAMEWORK_SLOTS: usize = 64;
+/// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other principals.
+const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
 /// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
 const SLOTS: usize = 128;
 
@@ -83,7 +85,8 @@ impl Queue {
     fn poll_start(&mut self) -> Option<Ticket> {
         let running = |framework: &FrameworkId| {
             let launches = self.frameworks.get(framework)?;
-            Some((self.principals.contains_key(&launches.principal), launches.running))
+            let of_principal = self.principals.get(&launches.principal).copied().unwrap_or(0);
+            (of_principal < PRINCIPAL_SLOTS).then_some((of_principal > 0, launches.running))
         };
         let waiting = self.order.iter().enumerate();
         let ((principal_runs, running), index) =
@@ -272,11 +275,14 @@ mod tests {
             tokio::time::timeout(wait, slots.acquire(&framework, Some(principal))).await
         };
         let mut held = Vec::new();
-        for number in 0..FRAMEWORK_SLOTS {
+        for number in 0..PRINCIPAL_SLOTS {
             held.push(slots.acquire(&framework(number), Some("slow")).await);
         }
-        soon(FRAMEWORK_SLOTS, "slow").await.expect_err("the principal has its slots");
-        soon(FRAMEWORK_SLOTS + 1, "other").await.expect("the first slot of a principal");
+        soon(PRINCIPAL_SLOTS, "slow").await.expect_err("the principal has its slots");
+        for number in PRINCIPAL_SLOTS..FRAMEWORK_SLOTS {
+            held.push(soon(number, "other").await.expect("the first slot of a framework"));
+        }
+        soon(FRAMEWORK_SLOTS, "third").await.expect("the first slot of a principal");
     }
 
     /// Guards against a framework that takes all slots with downloads that never end.
