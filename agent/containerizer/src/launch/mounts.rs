@@ -60,7 +60,8 @@ impl Sources<'_> {
                     host_path.into_source()
                 }),
                 VolumeSource::SandboxPath(path) => {
-                    read_only |= self.volume_at(path).is_some_and(|(volume, _)| volume.read_only);
+                    read_only |= volume_at(self.persistent, path)
+                        .is_some_and(|(volume, _)| volume.read_only);
                     self.inode_in_volume(path).and_then(|inode| {
                         source_inode = inode;
                         self.sandbox_path(path)
@@ -99,7 +100,9 @@ impl Sources<'_> {
     /// Checks that the container's user can reach a path of the sandbox that lies in a persistent volume, because the
     /// launcher opens that path as root. Returns the inode number that was checked, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
-        let Some((volume, rest)) = self.volume_at(path).filter(|_| !self.request.privileged) else {
+        let Some((volume, rest)) =
+            volume_at(self.persistent, path).filter(|_| !self.request.privileged)
+        else {
             return Ok(0);
         };
         Ok(volume.look_up(rest, self.user(), self.request.has_user_namespace())?)
@@ -108,20 +111,13 @@ impl Sources<'_> {
     /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume
     /// at a second location.
     fn sandbox_path(&self, path: &str) -> Result<MountSource, BoxError> {
-        let path = match self.volume_at(path) {
+        let path = match volume_at(self.persistent, path) {
             // Resolve only the volume's own path. Symbolic links inside the volume are untrusted, because tasks create
             // them.
             Some((volume, rest)) => volume.path.canonicalize()?.join(rest).components().collect(),
             None => PathBuf::from(path),
         };
         Ok(MountSource::Path(path_bytes(path)))
-    }
-
-    /// Returns the persistent volume that contains a path of the sandbox, and the path in that volume.
-    fn volume_at<'p>(&self, path: &'p str) -> Option<(&PersistentVolume, &'p Path)> {
-        self.persistent.iter().find_map(|volume| {
-            Some((volume, Path::new(path).strip_prefix(&volume.container_path).ok()?))
-        })
     }
 
     fn named(&self, name: &str) -> Result<MountSource, BoxError> {
@@ -154,6 +150,17 @@ impl Sources<'_> {
     }
 }
 
+/// Returns the innermost persistent volume that contains a path of the sandbox, and the path in that volume.
+fn volume_at<'a>(
+    volumes: &'a [PersistentVolume],
+    path: &'a str,
+) -> Option<(&'a PersistentVolume, &'a Path)> {
+    let containing = volumes.iter().filter_map(|volume| {
+        Some((volume, Path::new(path).strip_prefix(&volume.container_path).ok()?))
+    });
+    containing.min_by_key(|(_, rest)| rest.components().count())
+}
+
 fn mount(
     target: &str,
     read_only: bool,
@@ -161,4 +168,20 @@ fn mount(
 ) -> Result<Mount, MountError> {
     let source = source.map_err(|source| MountError { target: target.to_owned(), source })?;
     Ok(Mount { target: target.into(), read_only, source: Some(source), source_inode: 0 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn path_belongs_to_innermost_volume() {
+        let volumes = ["data", "data/logs"].map(|container_path| PersistentVolume {
+            container_path: container_path.to_owned(),
+            path: PathBuf::new(),
+            read_only: false,
+        });
+        let (volume, rest) = volume_at(&volumes, "data/logs/today").expect("in both volumes");
+        assert_eq!((volume.container_path.as_str(), rest), ("data/logs", Path::new("today")));
+    }
 }
