@@ -2,6 +2,7 @@
 //! result.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
@@ -9,7 +10,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, StatusCode};
 use mezzo_access::Authenticated;
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
-use mezzo_http_server::{Messages, send_messages};
+use mezzo_http_server::{Messages, Received, send_messages};
 use mezzo_proto::grpc::decode;
 use mezzo_proto::v1::executor::{Call, CallResult, ConnectRequest, call};
 use tokio::sync::{mpsc, oneshot};
@@ -57,7 +58,7 @@ impl Api {
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
-        let first: ConnectRequest = decode(&first)?;
+        let first = parse(first).await?;
         let call = first.call.unwrap_or_default();
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
@@ -115,6 +116,13 @@ impl Api {
     }
 }
 
+/// Decodes a request. Large requests are decoded on blocking threads, a few at a time, like HTTP bodies.
+async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
+    // The charge is empty, because the stream keeps its last message charged.
+    let received = Received { bytes, charge: Arc::default() };
+    received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
+}
+
 fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
     (u32::from(refusal.http_code()), refusal.to_string())
 }
@@ -136,11 +144,8 @@ async fn read_calls(
             request = calls.message() => request,
             _ = &mut over => return,
         };
-        let Some(Ok(ConnectRequest { seq, call })) =
-            request.ok().flatten().map(|bytes| decode(&bytes))
-        else {
-            return;
-        };
+        let Ok(Some(bytes)) = request else { return };
+        let Ok(ConnectRequest { seq, call }) = parse(bytes).await else { return };
         let (code, mut message) =
             api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
@@ -231,5 +236,22 @@ mod tests {
         let chunks: Vec<_> = body.collect().await;
         let bytes: usize = chunks.into_iter().map(|chunk| chunk.unwrap().len()).sum();
         assert!((MESSAGE_BYTES_MAX..2 * MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
+    }
+
+    /// The attack: peers without a token occupy all threads of the runtime with large messages.
+    #[test]
+    fn decodes_large_request_on_blocking_thread() {
+        let message = Some(call::Message { data: vec![7; 2 << 20].into() });
+        let request = ConnectRequest { seq: 7, call: Some(Call { message, ..Call::default() }) };
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+        runtime.unwrap().block_on(async {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let mut parsed = std::pin::pin!(parse(request.encode_to_vec().into()));
+            assert!(futures::poll!(parsed.as_mut()).is_pending());
+            drop(release);
+            occupied.await.unwrap();
+            assert_eq!(parsed.await.unwrap().seq, 7);
+        });
     }
 }
