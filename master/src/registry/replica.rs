@@ -143,15 +143,7 @@ impl Replica {
         trusts_network: bool,
     ) -> anyhow::Result<(Self, Registry)> {
         let (registry, applied) = store.load()?;
-        let families = REGISTRY.to_vec();
-        let config = Config {
-            campaigns,
-            founders: node.founders(),
-            state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
-            about: node.record().encode_to_vec(),
-            authorization: identity.auth_header().header(),
-            ..Config::new(node.node_id)
-        };
+        let config = log_config(node, campaigns, identity);
         let runtime = tokio::runtime::Handle::current();
         let mut peers = None;
         let (log, events) = Log::start_with(store.store().clone(), &config, applied, |inbox| {
@@ -387,6 +379,22 @@ impl Replica {
     }
 }
 
+/// Returns the configuration of this master's node of the replicated log.
+fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) -> Config {
+    let families = REGISTRY.to_vec();
+    Config {
+        campaigns,
+        founders: node.founders(),
+        state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
+        // The registry grows with the memory budgets of all principals, so it has no maximum size. With any limit here,
+        // frameworks or agents could keep new and lagging masters from catching up.
+        max_snapshot_bytes: u64::MAX,
+        about: node.record().encode_to_vec(),
+        authorization: identity.auth_header().header(),
+        ..Config::new(node.node_id)
+    }
+}
+
 /// Returns the commands with which a new leader records the cluster id and the masters' addresses. Values that
 /// `registry` already has are not written again.
 fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
@@ -477,5 +485,11 @@ mod tests {
     async fn deposed_leader_does_not_confirm_reads_alone() {
         assert!(asks(3).await);
         assert!(!asks(1).await, "nobody else can lead");
+    }
+
+    #[test]
+    fn master_accepts_snapshot_of_any_size() {
+        let config = log_config(&NodeIdentity::alone(), Campaigns::OnItsOwn, &Identity::default());
+        assert_eq!(config.max_snapshot_bytes, u64::MAX);
     }
 }
