@@ -9,6 +9,13 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::terminal;
 
+/// Maximum length of a table cell in characters, except in the last column. Every row is padded to the longest cell of
+/// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes.
+const CELL_CHARS_MAX: usize = 256;
+
+/// Stands in for the cells of the last column while the other columns are aligned.
+const PLACEHOLDER: &str = "|";
+
 /// Output format of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -54,19 +61,32 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(R::HEADINGS.to_vec());
-    for row in rows {
-        table.add_row(row.cells().iter().map(|cell| terminal::name(cell).into_owned()));
+    let headings = R::HEADINGS.iter().map(|heading| (*heading).to_owned()).collect::<Vec<_>>();
+    // The last column needs no padding, so its cells are appended afterwards, in full.
+    let mut last_cells = Vec::new();
+    for mut cells in std::iter::once(headings).chain(rows.iter().map(R::cells)) {
+        last_cells.push(cells.pop().unwrap_or_default());
+        let aligned = cells.iter().map(|cell| truncated(&terminal::name(cell)));
+        table.add_row(aligned.chain([PLACEHOLDER.to_owned()]).collect::<Vec<_>>());
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
     let mut text = String::new();
-    for line in table.lines() {
-        text.push_str(line.trim_end());
+    for (line, last) in table.lines().zip(&last_cells) {
+        let aligned = line.trim_end().strip_suffix(PLACEHOLDER).unwrap_or_default();
+        text.push_str(format!("{aligned}{}", terminal::name(last)).trim_end());
         text.push('\n');
     }
     text
+}
+
+/// Truncates a cell to [`CELL_CHARS_MAX`] characters.
+fn truncated(cell: &str) -> String {
+    match cell.char_indices().nth(CELL_CHARS_MAX) {
+        None => cell.to_owned(),
+        Some((end, _)) => format!("{}…", &cell[..end]),
+    }
 }
 
 /// Formats a JSON array with one object per line, which suits tools such as grep.
@@ -124,6 +144,22 @@ mod tests {
         }
         let parsed: serde_json::Value = serde_json::from_str(&json).expect("valid");
         assert_eq!(parsed[0]["name"], name);
+    }
+
+    #[test]
+    fn long_name_does_not_enlarge_other_rows() {
+        let mut items = items();
+        items.push(Item { name: "é".repeat(60_000), cpus: None });
+        let table = table(&items);
+        assert_eq!(table.lines().count(), 4);
+        assert!(table.lines().all(|line| line.chars().count() < 2 * CELL_CHARS_MAX));
+        assert!(table.ends_with("é…  -\n"), "{table:?}");
+    }
+
+    #[test]
+    fn last_column_is_not_truncated() {
+        let table = table(&[Item { name: "a".to_owned(), cpus: Some(1e300) }]);
+        assert_eq!(table, format!("NAME  CPUS\na     1{}\n", "0".repeat(300)));
     }
 
     #[test]
