@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
@@ -60,6 +61,7 @@ struct Identities {
 
 impl Identities {
     fn make(directory: &Path) -> Result<Self, Failure> {
+        check_protected(directory)?;
         let directory = directory.join("certs");
         let here = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let issue = |principal, host: &[String]| {
@@ -237,6 +239,30 @@ fn data_directory(directory: &Path) -> Result<PathBuf, Failure> {
     })
 }
 
+/// Checks that no other user can change or replace the data directory, whose path must be canonical.
+/// Otherwise a local user could put their own certificate authority there, and then run tasks as root.
+fn check_protected(directory: &Path) -> Result<(), Failure> {
+    const WRITABLE_BY_OTHERS: u32 = 0o022;
+    const STICKY: u32 = 0o1000;
+    let trusted = [0, nix::unistd::geteuid().as_raw()];
+    for path in directory.ancestors() {
+        let metadata = std::fs::symlink_metadata(path).map_err(|error| {
+            Failure::from_error(format!("could not read {}", path.display()), &error)
+        })?;
+        // In a sticky directory such as `/tmp`, users can add entries but cannot replace those of other users.
+        let is_sticky_parent = path != directory && metadata.mode() & STICKY != 0;
+        let is_shared = metadata.mode() & WRITABLE_BY_OTHERS != 0 && !is_sticky_parent;
+        if is_shared || !trusted.contains(&metadata.uid()) {
+            return Err(Failure::new(format!(
+                "users other than root can change {}, so they could replace the certificates",
+                path.display()
+            ))
+            .hint("choose another directory with --data-dir DIR"));
+        }
+    }
+    Ok(())
+}
+
 fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flags, Failure> {
     let line: Vec<OsString> = vec![
         "master".into(),
@@ -324,6 +350,9 @@ fn welcome(
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[derive(Debug, Parser)]
@@ -349,6 +378,22 @@ mod tests {
         assert_eq!(agent.work_dir, directory.join("agent"));
         assert_eq!(agent.runtime_dir, directory.join("run"));
         assert_eq!(agent.resources.as_deref(), Some("cpus:2;mem:512"));
+    }
+
+    #[test]
+    fn tls_refuses_directory_that_other_users_can_change() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let parent = temporary.path().canonicalize().expect("exists");
+        let directory = parent.join("data");
+        fs::create_dir(&directory).expect("creates");
+        let is_accepted = |parent_mode: u32, mode: u32| {
+            fs::set_permissions(&parent, Permissions::from_mode(parent_mode)).expect("chmod");
+            fs::set_permissions(&directory, Permissions::from_mode(mode)).expect("chmod");
+            Identities::make(&directory).is_ok()
+        };
+        assert!(!is_accepted(0o755, 0o1777));
+        assert!(!is_accepted(0o777, 0o755));
+        assert!(is_accepted(0o1777, 0o755));
     }
 
     #[test]
