@@ -296,6 +296,7 @@ impl HierarchicalAllocator {
     }
 
     /// Records the resources `what` as allocated to the framework in `role`, without checking that they are free.
+    /// The caller must call `update_free` afterwards.
     fn hold(&mut self, framework: &FrameworkId, role: &str, number: AgentNo, what: &Resources) {
         if what.is_empty() {
             return;
@@ -303,10 +304,17 @@ impl HierarchicalAllocator {
         let client = self.tree.client(framework, role);
         let Some(agent) = self.agents.get_mut(number) else { return };
         let more = agent.counted(client, what);
-        let new = agent.take(client, what);
+        let new = agent.claim(client, what);
         self.tree.charge(client, &more, new);
         if let Some(who) = self.tree.who(client) {
             self.quotas.charge(who.top, &open(what));
+        }
+    }
+
+    /// Updates the agent's free resources after any number of calls to `hold`.
+    fn update_free(&mut self, number: AgentNo) {
+        if let Some(agent) = self.agents.get_mut(number) {
+            agent.recompute();
         }
         self.reindex(number);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_types::{AgentId, Conversion, ConversionError, Resource, ResourceName, Resources};
+use mezzo_types::{AgentId, Conversion, ConversionError, Resource, ResourceName, Resources, Value};
 use slab::Slab;
 
 use super::amounts::Amounts;
@@ -105,6 +105,12 @@ pub(super) struct Agent {
     whole: Arc<FreeResources>,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
+    /// The sum of `held`. Frameworks can create thousands of clients on one agent, so the sum is not recalculated for
+    /// each change.
+    allocated: Resources,
+    /// True if a port or a set item is allocated twice. `allocated` lists such a value once, so a release cannot simply
+    /// be subtracted.
+    has_overlaps: bool,
     /// Shared volumes that are in an outstanding offer.
     lent: Resources,
     left: FreeResources,
@@ -145,6 +151,8 @@ impl Agent {
             left: FreeResources::clone(&whole),
             whole,
             held: Vec::new(),
+            allocated: Resources::default(),
+            has_overlaps: false,
             lent: Resources::default(),
         }
     }
@@ -161,7 +169,7 @@ impl Agent {
         &self.left
     }
 
-    /// Returns the sum of all allocations.
+    /// Adds up all allocations. Invariant checks use the result, which does not depend on `allocated`.
     pub(super) fn used(&self) -> Resources {
         self.held.iter().map(|(_, held)| held).sum()
     }
@@ -183,12 +191,13 @@ impl Agent {
         self.recompute();
     }
 
-    fn recompute(&mut self) {
+    /// Updates the free resources.
+    pub(super) fn recompute(&mut self) {
         if self.held.is_empty() && self.lent.is_empty() {
             self.left.clone_from(&self.whole);
             return;
         }
-        let left = remainder(self.total(), &self.used(), &self.lent);
+        let left = remainder(self.total(), &self.allocated, &self.lent);
         if left != self.left.resources {
             self.left = FreeResources::new(left);
         }
@@ -215,12 +224,37 @@ impl Agent {
     /// Allocates resources to the client (a framework in a role). Returns whether this is its first allocation on the
     /// agent.
     pub(super) fn take(&mut self, client: NodeId, resources: &Resources) -> bool {
-        let new = self.hold(client, resources.clone());
+        let new = self.claim(client, resources);
         self.recompute();
         new
     }
 
+    /// Like `take`, but the caller must call `recompute` afterwards.
+    pub(super) fn claim(&mut self, client: NodeId, resources: &Resources) -> bool {
+        self.has_overlaps |= overlap(resources, &self.allocated);
+        self.hold(client, resources.clone())
+    }
+
+    /// Updates `allocated` after the resources `old` were replaced with `new` in `held`.
+    fn replace_allocated(&mut self, old: &Resources, new: &Resources) {
+        if !self.has_overlaps
+            && let Some(rest) = self.allocated.checked_sub(old)
+        {
+            self.has_overlaps = overlap(new, &rest);
+            self.allocated = rest;
+            self.allocated += new;
+            return;
+        }
+        self.allocated = Resources::default();
+        self.has_overlaps = false;
+        for (_, held) in &self.held {
+            self.has_overlaps = self.has_overlaps || overlap(held, &self.allocated);
+            self.allocated += held;
+        }
+    }
+
     fn hold(&mut self, client: NodeId, resources: Resources) -> bool {
+        self.allocated += &resources;
         match self.held.iter_mut().find(|(holder, _)| *holder == client) {
             Some((_, held)) => {
                 *held += resources;
@@ -244,6 +278,7 @@ impl Agent {
         } else {
             self.held[at].1 = rest;
         }
+        self.replace_allocated(resources, &Resources::default());
         self.recompute();
         Some(last)
     }
@@ -280,8 +315,11 @@ impl Agent {
         let total = self.total().convert(steps)?;
         match at {
             Some(at) if converted.is_empty() => drop(self.held.remove(at)),
-            Some(at) => self.held[at].1 = converted,
+            Some(at) => self.held[at].1 = converted.clone(),
             None => {}
+        }
+        if at.is_some() {
+            self.replace_allocated(&held, &converted);
         }
         // The conversion may have destroyed a shared volume. Remove it from `lent`, the shared volumes that are in an
         // offer.
@@ -304,6 +342,12 @@ impl Agent {
     pub(super) fn forge_left(&mut self, left: Resources) {
         self.left = FreeResources::new(left);
     }
+}
+
+/// Returns whether both lists contain the same port or set item.
+fn overlap(some: &Resources, others: &Resources) -> bool {
+    let listed = some.filter(|resource| !matches!(resource.value, Value::Scalar(_)));
+    !listed.is_empty() && listed.without(others) != listed
 }
 
 /// Returns the free part of `total`. An overcommitted resource has no free part. A shared volume is available

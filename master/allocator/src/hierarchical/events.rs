@@ -93,6 +93,7 @@ impl Allocator for HierarchicalAllocator {
             }
             self.hold(&framework, &role, number, &resources.unallocated());
         }
+        self.update_free(number);
         self.mark(now, number);
         self.wake(now);
     }
@@ -199,6 +200,7 @@ impl Allocator for HierarchicalAllocator {
         for (role, part) in self.offer_cache.by_role(resources) {
             self.hold(framework, &role, number, &part);
         }
+        self.update_free(number);
     }
 
     fn recover(

@@ -593,3 +593,31 @@ fn roles_without_reservations_share_one_scan_of_an_agent() {
     // A scan for each role would use up the first pass before it reaches the second agent.
     assert_eq!(allocate(&mut a, at(0)), ["A z/web s2 cpus(z):1"]);
 }
+
+/// Takes minutes if each change adds up the allocations of all frameworks.
+#[test]
+fn handles_an_agent_with_many_frameworks() {
+    let mut a = allocator();
+    let frameworks = Vec::from_iter((0..10_000).map(|number| format!("f{number}")));
+    let used =
+        frameworks.iter().map(|id| ((FrameworkId::from(id.as_str()), "r".to_owned()), room(1, 1)));
+    let total = room(10_000, 10_000);
+    a.add_agent(at(0), &"s1".into(), total, used.collect(), AgentOptions::default());
+    for framework in &frameworks[1..] {
+        recover(&mut a, at(0), framework, "s1", &room(1, 1).allocate("r"), None);
+    }
+    a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
+    assert_eq!(allocate(&mut a, at(1000)), ["A r s1 cpus:9999; mem:9999"]);
+}
+
+#[test]
+fn port_of_two_frameworks_stays_allocated_when_one_releases_it() {
+    let mut a = allocator();
+    let port = Resources::parse("ports:[80-80]", "*").unwrap();
+    let used = ["B", "C"].map(|id| ((FrameworkId::from(id), "r".to_owned()), port.clone()));
+    let total = room(1, 64) + port.clone();
+    a.add_agent(at(0), &"s1".into(), total, used.into(), AgentOptions::default());
+    recover(&mut a, at(0), "B", "s1", &port.allocate("r"), None);
+    a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
+    assert_eq!(allocate(&mut a, at(1000)), ["A r s1 cpus:1; mem:64"]);
+}
