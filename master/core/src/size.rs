@@ -369,12 +369,23 @@ pub(crate) fn reported_tasks<'a>(
     ))
 }
 
+/// Maximum number of tasks and executors in one registration. Agents hold at most 16,000; agents of earlier releases had
+/// no limit.
+const REPORTED_MAX: usize = 50_000;
+
 /// Checks the size of an agent's registration. `is_known` takes a framework id and a task id, and returns whether the
 /// master knows the task.
 pub(crate) fn registration(
     register: &Register,
     is_known: impl Fn(&str, &str) -> bool,
 ) -> Result<(), String> {
+    let count = register.tasks.len() + register.ending_tasks.len() + register.executors.len();
+    if count > REPORTED_MAX {
+        return Err(format!(
+            "the agent reports {count} tasks and executors: a registration may report at most \
+             {REPORTED_MAX}; kill some of the tasks"
+        ));
+    }
     let ranges = used_ranges(register, is_known);
     if ranges > USED_RANGES_MAX {
         return Err(format!(

@@ -3,7 +3,7 @@
 //! An executor is tracked from its launch until its agent reports its exit or registers without it. Executors are not
 //! in the registry; a new leader learns them from the agents. Command tasks have no executor.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::internal::v1::{
     AgentExecutor, ExecutorExited, ExecutorMessage, ShutdownExecutor, master_to_agent,
@@ -131,6 +131,7 @@ impl Master {
             self.take_executor(id, &key);
             self.send_executor_lost(id, &key, None);
         }
+        let mut roles_of_tasks = None;
         for executor in reported {
             let (Some(key), Some(info)) = (key(executor), executor.executor_info.clone()) else {
                 continue;
@@ -140,28 +141,38 @@ impl Master {
             if known || !self.frameworks.has_room_for_report(&key.0, memory_of(&info)) {
                 continue;
             }
-            let role = self.role_of_executor(id, &key, &info);
+            let roles_of_tasks = roles_of_tasks.get_or_insert_with(|| self.roles_of_tasks(id));
+            let role = self.role_of_executor(&key, &info, roles_of_tasks);
             let Some(agent) = self.agents.get(id) else { return };
             let resources = reported_resources(&info.resources, agent.total(), &role);
             self.add_executor(id, key, Executor { info, role, resources });
         }
     }
 
-    /// Returns an executor's allocation role: from its resources, else from its tasks, else a role of its framework.
-    fn role_of_executor(&self, id: &AgentId, key: &ExecutorKey, info: &v1::ExecutorInfo) -> String {
-        let framework = self.frameworks.get(&key.0);
-        if let Some(role) = framework.and_then(|of| reported_role(&info.resources, of.roles())) {
-            return role;
+    /// Returns the allocation role of the first task of each executor on the agent.
+    fn roles_of_tasks(&self, id: &AgentId) -> BTreeMap<ExecutorKey, String> {
+        let mut roles = BTreeMap::new();
+        for (framework, task) in self.agents.get(id).into_iter().flat_map(|agent| agent.tasks()) {
+            let Some(task) = self.frameworks.task(framework, task) else { continue };
+            let Some(executor) = task.executor.clone() else { continue };
+            roles.entry((framework.clone(), executor)).or_insert_with(|| task.role.clone());
         }
-        let tasks = self.agents.get(id).into_iter().flat_map(|agent| agent.tasks());
-        let mut tasks = tasks
-            .filter(|task| task.0 == key.0)
-            .filter_map(|task| framework?.tasks().get(&task.1))
-            .filter(|task| task.executor.as_ref() == Some(&key.1));
-        tasks.next().map(|task| task.role.clone()).unwrap_or_else(|| {
-            let roles = framework.map(|framework| framework.roles());
-            roles.and_then(|roles| roles.first().cloned()).unwrap_or_else(|| "*".to_owned())
-        })
+        roles
+    }
+
+    /// Returns an executor's allocation role: from its resources, else from its tasks, else a role of its framework.
+    fn role_of_executor(
+        &self,
+        key: &ExecutorKey,
+        info: &v1::ExecutorInfo,
+        roles_of_tasks: &BTreeMap<ExecutorKey, String>,
+    ) -> String {
+        let roles = self.frameworks.get(&key.0).map(|framework| framework.roles());
+        roles
+            .and_then(|roles| reported_role(&info.resources, roles))
+            .or_else(|| roles_of_tasks.get(key).cloned())
+            .or_else(|| roles?.first().cloned())
+            .unwrap_or_else(|| "*".to_owned())
     }
 
     /// Removes an agent's executors. Their resources are not returned to the allocator, because the whole agent is

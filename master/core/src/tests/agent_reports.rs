@@ -128,3 +128,12 @@ fn updates_a_repeatedly_reported_framework_once() {
     let updates = messages.iter().filter(|message| matches!(message, ToAgent::UpdateFramework(_)));
     assert_eq!(updates.count(), 1);
 }
+
+#[test]
+fn rejects_an_agent_that_reports_too_many_executors() {
+    let mut cluster = Cluster::new();
+    let executors = vec![executor("f", "e", Vec::new()); 50_001];
+    let answer = report(&mut cluster, 0, Register { executors, ..Register::default() }).remove(0);
+    let ToAgent::Refused(refused) = answer else { panic!("{answer:?}") };
+    assert!(refused.message.contains("50001 tasks and executors"), "{}", refused.message);
+}
