@@ -1,6 +1,5 @@
 //! Invariants that must hold after every input.
 
-use mezzo_proto::memory_of;
 use mezzo_types::{Resources, Uuid16};
 
 use crate::frameworks::Framework;
@@ -39,7 +38,7 @@ impl Master {
     fn executor_bytes(&self, framework: &Framework) -> usize {
         let executors = framework.executors().iter().filter_map(|(agent, executor)| {
             let key = (framework.id().clone(), executor.clone());
-            Some(memory_of(&self.agents.get(agent)?.executors().get(&key)?.info))
+            Some(self.agents.get(agent)?.executors().get(&key)?.bytes())
         });
         executors.sum()
     }

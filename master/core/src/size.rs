@@ -486,6 +486,24 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     ))
 }
 
+/// Memory that the allocator needs for each level of a role, in bytes. The role `eng/web` has two levels.
+const ROLE_BYTES: usize = 1 << 10;
+
+/// Memory of a role that is not charged to its tasks and executors. Enough for a role with three short levels.
+const UNCHARGED_ROLE_BYTES: usize = 4 << 10;
+
+/// Returns the memory that the allocator needs for a role, in bytes. Each ancestor of the role also has an entry, with
+/// copies of its name.
+pub(crate) fn of_role(role: &str) -> usize {
+    role.split('/').count() * (ROLE_BYTES + 2 * role.len())
+}
+
+/// Returns the number of bytes that a task or executor is charged for its role. The allocator keeps the role while the
+/// task or executor holds resources, even if no framework is subscribed to the role.
+pub(crate) fn of_held_role(role: &str) -> usize {
+    of_role(role).saturating_sub(UNCHARGED_ROLE_BYTES)
+}
+
 /// Fixed memory overhead of a task: its record, its entries in the indexes, and its first status.
 const TASK_RECORD_BYTES: usize = 640;
 

@@ -17,6 +17,7 @@ use crate::effect::ViewChange;
 use crate::frameworks::Framework;
 use crate::invariants::Violation;
 use crate::master::Master;
+use crate::size;
 use crate::tasks::{reported_resources, reported_role, shown};
 
 pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
@@ -32,6 +33,11 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
+    /// Returns the number of bytes that the executor counts against its principal's memory budget.
+    pub(crate) fn bytes(&self) -> usize {
+        memory_of(&self.info) + size::of_held_role(&self.role)
+    }
+
     /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` set, resources merged and
     /// secrets removed. Secrets cannot be compared, because a new leader learns executors from the agents without their
     /// secrets.
@@ -66,7 +72,7 @@ impl Master {
     pub(crate) fn add_executor(&mut self, id: &AgentId, key: ExecutorKey, mut executor: Executor) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         executor.info = Executor::normalized(&executor.info, &key.0, &executor.resources);
-        if !self.frameworks.insert_executor(&key, id, memory_of(&executor.info)) {
+        if !self.frameworks.insert_executor(&key, id, executor.bytes()) {
             return;
         }
         let info = executor.info.clone();
@@ -78,7 +84,7 @@ impl Master {
     /// Removes an executor. The caller must recover its resources.
     fn take_executor(&mut self, id: &AgentId, key: &ExecutorKey) -> Option<Executor> {
         let executor = self.agents.get_mut(id)?.remove_executor(key)?;
-        self.frameworks.remove_executor(key, id, memory_of(&executor.info));
+        self.frameworks.remove_executor(key, id, executor.bytes());
         self.view_executor_gone(id, key);
         Some(executor)
     }

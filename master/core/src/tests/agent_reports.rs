@@ -137,3 +137,30 @@ fn rejects_an_agent_that_reports_too_many_executors() {
     let ToAgent::Refused(refused) = answer else { panic!("{answer:?}") };
     assert!(refused.message.contains("50001 tasks and executors"), "{}", refused.message);
 }
+
+/// Returns `cpus:0.01`, allocated to `role`.
+fn allocated_to(role: String) -> Vec<v1::Resource> {
+    let mut cpus = resources("cpus:0.01");
+    cpus[0].allocation_info = Some(v1::resource::AllocationInfo { role: Some(role) });
+    cpus
+}
+
+#[test]
+fn charges_tasks_and_executors_for_deep_roles() {
+    let mut cluster = Cluster::new();
+    *cluster.master.frameworks.budget_bytes_max() = 100_000;
+    let (_, id) = cluster.framework(framework_info(true));
+    let deep = |number: u32| allocated_to(format!("r{number}{}", "/a".repeat(15)));
+    let tasks = Vec::from_iter((0..50).map(|number| {
+        let info = task(&format!("t{number}"), "c-S0", "cpus:1");
+        listed(&id.value, &v1::TaskInfo { resources: deep(number), ..info })
+    }));
+    report(&mut cluster, 0, Register { tasks, ..Register::default() });
+    assert!((1..20).contains(&cluster.registry.placements.len()));
+
+    // A registration without the tasks frees the budget.
+    let executors = (0..50).map(|number| executor(&id.value, &format!("e{number}"), deep(number)));
+    report(&mut cluster, 0, Register { executors: executors.collect(), ..Register::default() });
+    let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();
+    assert!((1..20).contains(&executors.len()));
+}

@@ -32,13 +32,9 @@ const RETURNED_ROLES_MAX: usize = 20_000;
 /// Fixed memory overhead of a framework: its streams, queues and timers.
 const FRAMEWORK_BYTES: usize = 16 << 10;
 
-/// Memory that the allocator needs for each level of a framework's role, in bytes. The role `eng/web` has two levels.
-const ROLE_BYTES: usize = 1 << 10;
-
-/// Returns the memory that the allocator needs for a framework's roles, in bytes. Each ancestor of a role also has an
-/// entry, with copies of its name.
+/// Returns the memory that the allocator needs for a framework's roles, in bytes.
 fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
-    roles_of(info).iter().map(|role| role.split('/').count() * (ROLE_BYTES + 2 * role.len())).sum()
+    roles_of(info).iter().map(|role| size::of_role(role)).sum()
 }
 
 /// Maximum work of checking one agent against all frameworks of a principal, as [`allocation_work`] counts it. The

@@ -103,7 +103,7 @@ impl Task {
     /// Records that the master has seen the TaskInfo, and the size of its stored fields.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
-        self.bytes = size::of_task(info);
+        self.bytes = size::of_task(info) + size::of_held_role(&self.role);
         // The stored resources each repeat the role, even if the framework omitted it.
         self.bytes += info.resources.len() * self.role.len();
     }
