@@ -13,6 +13,10 @@ use prost::Message;
 use crate::master::Master;
 use crate::tasks::{reported_resources, reported_role};
 
+/// Maximum number of pairs of a removed framework and a role whose resources the master counts for a registering agent.
+/// No memory budget covers these resources.
+const HOLDERS_MAX: usize = 100;
+
 impl Master {
     /// Releases the resources of a removed framework's task or executor once the agent reports its end. For older
     /// agents, which send no such report, it releases them immediately.
@@ -54,9 +58,15 @@ impl Master {
         });
         let Some(agent) = self.agents.get(id) else { return };
         let mut ending: BTreeMap<FrameworkId, Resources> = BTreeMap::new();
+        let mut holders = BTreeSet::new();
         for (framework, resources) in tasks.chain(executors) {
+            let holder = (framework, top_level_role(&resources));
+            if holders.len() == HOLDERS_MAX && !holders.contains(&holder) {
+                continue;
+            }
             *ending.entry(framework.as_str().into()).or_default() +=
-                allocated(&resources, agent.total());
+                reported_resources(&resources, agent.total(), &holder.1);
+            holders.insert(holder);
         }
         if let Some(agent) = self.agents.get_mut(id) {
             agent.replace_ending(ending);
@@ -71,9 +81,9 @@ fn resources_of(task: &AgentTask) -> Option<Vec<v1::Resource>> {
     Some(info.resources)
 }
 
-/// Parses the resources and gives all of them the first allocation role found. That is `*` if no resource has a role,
-/// as with frameworks that have a single role.
-fn allocated(resources: &[v1::Resource], total: &Resources) -> Resources {
-    let role = reported_role(resources, &BTreeSet::new()).unwrap_or_else(|| "*".to_owned());
-    reported_resources(resources, total, &role)
+/// Returns the top level of the resources' allocation role, which is the level that quotas apply to. Returns `*` if no
+/// resource has a role, as with frameworks that have a single role.
+fn top_level_role(resources: &[v1::Resource]) -> String {
+    let role = reported_role(resources, &BTreeSet::new());
+    role.as_deref().and_then(|role| role.split('/').next()).unwrap_or("*").to_owned()
 }

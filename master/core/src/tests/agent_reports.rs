@@ -164,3 +164,17 @@ fn charges_tasks_and_executors_for_deep_roles() {
     let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();
     assert!((1..20).contains(&executors.len()));
 }
+
+#[test]
+fn limits_roles_of_reported_executors_of_a_removed_framework() {
+    let mut cluster = Cluster::new();
+    let (stream, id) = cluster.framework(framework_info(true));
+    cluster.call(stream, &id, v1::scheduler::call::Type::Teardown, |_| {}).expect("accepted");
+    let executors = (0..300).map(|n| executor(&id.value, "e", allocated_to(format!("r{n}/a"))));
+    let executors = executors.collect();
+    let register = Register { executors, reports_ended_frameworks: true, ..Register::default() };
+    report(&mut cluster, 0, register);
+    let ending = cluster.master.agents.get("c-S0").expect("admitted").ending();
+    let roles = Vec::from_iter(ending.flat_map(|resources| resources.allocation_roles()));
+    assert_eq!((roles.len(), &*roles[0]), (100, "r0"));
+}
