@@ -37,8 +37,8 @@ pub(crate) fn reported_resources(
             total.contains_resource(resource)
                 || total.contains_resource(&Resource { value, ..resource.clone() })
         }
-        // `size::registration` limits the number of ranges.
-        Value::Ranges(_) => true,
+        // The agent may have restarted with other ports. `size::registration` limits the number of ranges.
+        Value::Ranges(_) => total.iter().any(|own| own.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
     Resources::from_proto(list).unwrap_or_default().unallocated().filter(exists).allocate(role)

@@ -69,7 +69,7 @@ fn ignores_reported_resources_that_the_agent_does_not_have() {
     let (_, id) = cluster.framework(framework_info(true));
     let mut long = task("long", "c-S0", "cpus:0.001");
     long.resources = vec![long.resources[0].clone(); 2000];
-    let invented = task("invented", "c-S0", "cpus:1;x:1;y:1");
+    let invented = task("invented", "c-S0", "cpus:1;x:1;y:[1-2]");
     let tasks = vec![listed(&id.value, &invented), listed(&id.value, &long)];
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
     let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
