@@ -54,13 +54,13 @@ pub(crate) fn set_up(plan: &Plan) -> Result<(), Failure> {
     new_root.enter(plan.devices.as_ref(), owners).map_err(at(Step::Rootfs))?;
     mount_shared_memory(spec)?;
     attach_volumes()?;
-    new_root
-        .enter_working_directory(owners)
-        .map_err(|errno| Failure::new(Step::Directory, errno))?;
     mount_proc()?;
     if !rootfs.privileged {
         protect_proc().map_err(at(Step::Confinement))?;
     }
+    new_root
+        .enter_working_directory(owners)
+        .map_err(|errno| Failure::new(Step::Directory, errno))?;
     new_root.finish().map_err(|errno| Failure::new(Step::Rootfs, errno))
 }
 

@@ -85,7 +85,8 @@ impl<'a> NewRoot<'a> {
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 
-    /// Enters the working directory. Call it after the volumes are mounted, because it may be on a volume.
+    /// Enters the working directory. Call it after all mounts: the directory may be on a volume, and a later mount
+    /// could hide that volume's top directory from [`check_working_directory`].
     pub fn enter_working_directory(&self, owners: Owners) -> Result<(), Errno> {
         fchdir(open_or_create(path(&self.spec.working_directory), true, owners)?)
     }

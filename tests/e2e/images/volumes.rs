@@ -38,6 +38,26 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
     );
 }
 
+/// Regression test: `/proc` was mounted over the closed directory, so the check of the working directory skipped it.
+#[test]
+fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
+    let host = tempfile::tempdir().expect("a temporary directory should be created");
+    for (name, mode) in [("", 0o755), ("closed", 0o700), ("closed/inner", 0o755)] {
+        let path = host.path().join(name);
+        fs::create_dir_all(&path).expect("the directory should be created");
+        fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("chmod should succeed");
+    }
+    symlink("/proc", host.path().join("link")).expect("the symlink should be created");
+    let path = host.path().display();
+    let fixture = Fixture::start(&[&format!("--allowed-host-paths={path}")]);
+    let top = format!("--volume={path}:/host");
+    let closed = format!("--volume={path}/closed:/host/link");
+    fixture.assert_refused(
+        &[&top, &closed, "--docker-option=workdir=/proc/inner"],
+        "cannot enter the working directory",
+    );
+}
+
 #[test]
 fn host_paths_must_be_allowed_by_the_agent() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
