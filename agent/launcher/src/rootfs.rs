@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
 use mezzo_agent_sys::{Forbidden, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::stat::stat;
+use nix::sys::stat::{fstatat, stat};
 use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
 use crate::mounts::{Owners, copy_of, open_or_create, path};
@@ -109,8 +110,9 @@ impl<'a> NewRoot<'a> {
 /// volume covers the root of the image.
 pub(crate) fn check_working_directory() -> Result<(), Errno> {
     let image = stat("/")?.st_dev;
-    let mut directory = PathBuf::from(".");
-    while stat(&directory)?.st_dev != image {
+    // Unlike `.`, the empty path needs no permission. As in Docker, a directory of the image may be closed to the user.
+    let mut directory = PathBuf::new();
+    while fstatat(AT_FDCWD, &directory, AtFlags::AT_EMPTY_PATH)?.st_dev != image {
         directory.push("..");
     }
     Ok(())
