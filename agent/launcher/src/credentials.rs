@@ -7,7 +7,8 @@ use std::os::fd::BorrowedFd;
 
 use mezzo_agent_container::{ResourceLimit, id_in_container};
 use mezzo_agent_sys::{
-    bound_capabilities, filter_system_calls, keep_capabilities_across_exec, set_resource_limit,
+    bound_capabilities, filter_system_calls, join_new_session_keyring,
+    keep_capabilities_across_exec, set_resource_limit,
 };
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns};
@@ -44,6 +45,8 @@ impl Credentials<'_> {
             // containers, which the task must not read through ptrace or a core dump.
             set_dumpable(false).map_err(at(Step::Limits))?;
         }
+        // The inherited keyring has the keys of the session that started the agent, and all tasks would share it.
+        join_new_session_keyring().map_err(at_io(Step::Confinement))?;
         for ResourceLimit { resource, soft, hard } in self.rlimits {
             set_resource_limit(*resource, *soft, *hard).map_err(at_io(Step::Limits))?;
         }

@@ -11,7 +11,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_agent_sys::{
-    Keep, Parent, PidFd, bound_capabilities, filter_system_calls, fork, receive_packet, send_packet,
+    Keep, Parent, PidFd, bound_capabilities, filter_system_calls, fork, join_new_session_keyring,
+    receive_packet, send_packet,
 };
 use nix::errno::Errno;
 use nix::sched::CloneFlags;
@@ -51,6 +52,8 @@ impl Bounds {
     }
 
     fn keep(&self) -> io::Result<()> {
+        // The filter keeps the containers from leaving the launcher's keyring themselves.
+        join_new_session_keyring()?;
         bound_capabilities(self.capabilities)?;
         filter_system_calls(&self.system_calls)
     }

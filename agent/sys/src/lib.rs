@@ -18,6 +18,7 @@
 //! - [`bring_loopback_up`]: the only interface of a new network namespace;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
+//! - [`join_new_session_keyring`]: giving up inherited kernel keys;
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: a process's sockets are closed before its memory is freed;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
@@ -32,6 +33,7 @@ mod exec;
 mod file_access;
 mod fork;
 mod inherited;
+mod keyring;
 mod memfd;
 mod memory;
 mod mounts;
@@ -57,6 +59,7 @@ pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
 pub use fork::{Keep, Parent, fork};
 pub use inherited::inherited_descriptors;
+pub use keyring::join_new_session_keyring;
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{

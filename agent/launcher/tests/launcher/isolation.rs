@@ -52,6 +52,23 @@ fn process_one_is_init_and_the_host_name_is_set() {
     assert_eq!(fixture.expect_exited("c"), 0);
 }
 
+/// Regression test: tasks could read the keys of the session that started the agent, and the keys of other tasks.
+#[test]
+fn each_container_has_its_own_session_keyring() {
+    let fixture = Fixture::new();
+    // Print the result of keyctl(KEYCTL_GET_KEYRING_ID, KEY_SPEC_SESSION_KEYRING, 0).
+    let keyctl = nix::libc::SYS_keyctl;
+    let script = format!("import ctypes; print(ctypes.CDLL(None).syscall({keyctl}, 0, -3, 0))");
+    let [first, second] = ["first", "second"].map(|id| {
+        let (_, mut output) = fixture.container(id, &["python3", "-c", &script]).launch();
+        let keyring: i32 = line(&mut output).parse().expect("the id of a keyring");
+        fixture.expect_started(id);
+        assert_eq!(fixture.expect_exited(id), 0);
+        keyring
+    });
+    assert_ne!(first, second);
+}
+
 #[test]
 fn mounts_do_not_propagate_to_the_host() {
     let fixture = Fixture::new();
