@@ -18,6 +18,8 @@ pub fn join_new_session_keyring() -> io::Result<()> {
     let error = io::Error::last_os_error();
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM) => Ok(()),
+        // Other users than root may have only 200 keys. Their tasks run as the same user, so nothing needs hiding.
+        Some(libc::EDQUOT) if !nix::unistd::geteuid().is_root() => Ok(()),
         _ => Err(error),
     }
 }
