@@ -20,6 +20,7 @@ mod pass;
 mod preferences;
 mod quotas;
 mod refusal_budget;
+mod refusal_cache;
 mod refusals;
 mod roles;
 mod scan_cache;

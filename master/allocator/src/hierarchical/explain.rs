@@ -8,7 +8,9 @@ use mezzo_types::{Quantities, Resources};
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentNo};
 use super::pass::RESOURCES_PER_CHECK;
+use super::refusal_cache::RefusalCache;
 use super::roles::{Client, NodeId, ROOT};
+use super::scan_cache::scan_length;
 use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 
 /// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
@@ -32,8 +34,8 @@ impl HierarchicalAllocator {
         }
         let turns = self.turns();
         clients.sort_by_key(|client| turns.get(client).copied().unwrap_or(u64::MAX));
-        // An agent with many reservations counts as several checks.
-        let scanned = agents.iter().map(|(_, agent)| agent.left().resources.iter().count());
+        // An agent with many reservations or port ranges counts as several checks.
+        let scanned = agents.iter().map(|(_, agent)| scan_length(&agent.left().resources));
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
         let most = (CHECKS / checks.max(1)).max(1);
         let left_out = clients.len().saturating_sub(most) as u64;
@@ -112,7 +114,14 @@ impl HierarchicalAllocator {
             let kept = self.hold_back.keeps(*number).filter(|other| *other != id);
             let obstacle = match kept {
                 Some(_) => Some(Obstacle::Kept),
-                None => self.obstacle(*number, agent, id, preferences, &eligible),
+                None => self.obstacle(
+                    *number,
+                    agent,
+                    id,
+                    preferences,
+                    &eligible,
+                    &mut RefusalCache::default(),
+                ),
             };
             let is_like = |verdict: &&mut Verdict| match (&verdict.obstacle, &obstacle) {
                 (Some(one), Some(other)) => one.is_like(other),

@@ -12,6 +12,7 @@ use super::agents::{Agent, AgentNo};
 use super::amounts::Amounts;
 use super::preferences::{Preferences, suffices};
 use super::quotas::{QuotaPriority, open};
+use super::refusal_cache::RefusalCache;
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::ScanCache;
 use super::trace;
@@ -101,8 +102,9 @@ impl HierarchicalAllocator {
         let kept = self.hold_back.keeps(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        let mut free_scans = ScanCache::<Eligible>::new(agent.total());
-        let mut total_scans = ScanCache::<Amounts>::new(agent.total());
+        let mut free_scans = ScanCache::<Eligible>::new(agent.total(), &agent.left().resources);
+        let mut total_scans = ScanCache::<Amounts>::new(agent.total(), agent.total());
+        let mut compared = RefusalCache::default();
         let left = agent.left();
         let scan = if left.plain { 0 } else { left.resources.iter().count() / RESOURCES_PER_CHECK };
         let mut ask = |id: NodeId, client| {
@@ -120,7 +122,7 @@ impl HierarchicalAllocator {
             if eligible.by_limit && limited.last() != Some(&client.top) {
                 limited.push(client.top);
             }
-            match self.obstacle(number, agent, id, preferences, eligible) {
+            match self.obstacle(number, agent, id, preferences, eligible, &mut compared) {
                 None => {
                     let part = eligible.part.as_ref().map(|(resources, _)| resources.clone());
                     return ControlFlow::Break(Some(Pick { client: id, part }));
@@ -144,6 +146,7 @@ impl HierarchicalAllocator {
             None => among,
         };
         let found = from.iter().try_for_each(|node| self.tree.visit(*node, &mut ask));
+        *checks += compared.checks;
         if withheld {
             self.quotas.withhold(number, &agent.left().open);
         }
@@ -228,6 +231,7 @@ impl HierarchicalAllocator {
         client: NodeId,
         preferences: &Preferences,
         eligible: &Eligible,
+        compared: &mut RefusalCache,
     ) -> Option<Obstacle> {
         if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
             return Some(Obstacle::Gpus);
@@ -249,7 +253,7 @@ impl HierarchicalAllocator {
         if !preferences.allow(agent) {
             return Some(Obstacle::Constraints);
         }
-        let until_ns = self.refusals.blocks(client, number, resources)?;
+        let until_ns = self.refusals.blocks(client, number, resources, compared)?;
         Some(Obstacle::Refused { until_ns })
     }
 

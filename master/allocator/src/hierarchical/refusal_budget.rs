@@ -110,6 +110,16 @@ impl Declined {
     pub(super) fn resources(&self) -> &Resources {
         &self.0.resources
     }
+
+    /// Returns the estimated memory of the list.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.bytes
+    }
+
+    /// Returns the address of the list, which is the same for all filters that share the list.
+    pub(super) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
 }
 
 impl Drop for Declined {

@@ -12,6 +12,7 @@ use mezzo_types::Resources;
 use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::refusal_budget::{Declined, Usage};
+use super::refusal_cache::RefusalCache;
 use super::roles::NodeId;
 
 /// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
@@ -82,10 +83,16 @@ impl Refusals {
 
     /// Returns until when the client's decline filters block the offer, or `None` if they do not block it. A client is
     /// a framework in a role.
-    pub(super) fn blocks(&self, client: NodeId, agent: AgentNo, offer: &Resources) -> Option<u64> {
+    pub(super) fn blocks(
+        &self,
+        client: NodeId,
+        agent: AgentNo,
+        offer: &Resources,
+        cache: &mut RefusalCache,
+    ) -> Option<u64> {
         let all = self.on.get(agent.at()).filter(|all| !all.is_empty())?;
         let own = all[of(all, client)].iter();
-        own.filter(|refusal| refusal.refused.resources().contains(offer))
+        own.filter(|refusal| cache.contains(&refusal.refused, offer))
             .map(|refusal| refusal.until)
             .max()
     }

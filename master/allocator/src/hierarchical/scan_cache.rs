@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_types::{Resource, Resources, role_and_ancestors};
+use mezzo_types::{Resource, Resources, Value, role_and_ancestors};
 
 use super::quotas::Quotas;
 use super::roles::{Client, NodeId};
@@ -20,6 +20,18 @@ const RESOURCES_MIN: usize = 16;
 
 /// Maximum number of cached results. The roles of a class are mostly visited one after another, so few are needed.
 const CLASSES_MAX: usize = 256;
+
+/// Number of port ranges that take as long to scan as one resource.
+const RANGES_PER_RESOURCE: usize = 16;
+
+/// Returns the number of resources in the list. A resource with many ranges counts several times.
+pub(super) fn scan_length(resources: &Resources) -> usize {
+    let length = |resource: &Resource| match &resource.value {
+        Value::Ranges(ranges) => 1 + ranges.iter().count() / RANGES_PER_RESOURCE,
+        Value::Scalar(_) | Value::Set(_) => 1,
+    };
+    resources.iter().map(length).sum()
+}
 
 /// The properties of a client that decide which of an agent's resources it may get.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +47,7 @@ struct Class<'a> {
 /// The results of one kind of scan of one agent. They are valid until the agent or a quota changes.
 pub(super) struct ScanCache<'a, T> {
     total: &'a Resources,
+    scanned: &'a Resources,
     scans: usize,
     /// The result for the previous client. Frameworks of one role are visited one after another.
     last: Option<(&'a Arc<str>, Capabilities, T)>,
@@ -44,9 +57,9 @@ pub(super) struct ScanCache<'a, T> {
 }
 
 impl<'a, T> ScanCache<'a, T> {
-    /// Creates a cache for the agent with these total resources.
-    pub(super) fn new(total: &'a Resources) -> Self {
-        ScanCache { total, scans: 0, last: None, owners: None, by_class: BTreeMap::new() }
+    /// Creates a cache for the agent with these total resources. `scanned` is the part that each scan reads.
+    pub(super) fn new(total: &'a Resources, scanned: &'a Resources) -> Self {
+        ScanCache { total, scanned, scans: 0, last: None, owners: None, by_class: BTreeMap::new() }
     }
 
     /// Returns the result for the client. Calls `scan` unless the result for an equivalent client is cached.
@@ -63,7 +76,7 @@ impl<'a, T> ScanCache<'a, T> {
             self.last = None;
             self.scans += 1;
             let total = self.total;
-            if self.scans == SCANS && total.iter().count() >= RESOURCES_MIN {
+            if self.scans == SCANS && scan_length(self.scanned) >= RESOURCES_MIN {
                 self.owners = Some(total.iter().filter_map(Resource::reservation_role).collect());
             }
         }
