@@ -252,11 +252,9 @@ impl HierarchicalAllocator {
         framework: &FrameworkId,
         roles: impl IntoIterator<Item = &'a String>,
     ) {
-        for role in roles {
-            if let Some(client) = self.tree.find(framework, role) {
-                self.refusals.forget_client(client);
-            }
-        }
+        let clients = roles.into_iter().filter_map(|role| self.tree.find(framework, role));
+        let clients = BTreeSet::from_iter(clients);
+        self.refusals.forget_clients(&clients);
     }
 
     fn set_options(
@@ -272,15 +270,14 @@ impl HierarchicalAllocator {
         let before = self.frameworks.insert(framework.clone(), entry);
         let was = before.as_ref().is_some_and(|known| !known.options.min_allocatable.is_empty());
         self.count_custom_minimum(was, has_minimum);
-        let roles = before.map(|before| before.options.roles);
+        let mut left = before.map(|before| before.options.roles).unwrap_or_default();
         self.settle_all(framework);
-        for role in roles.unwrap_or_default() {
-            let left =
-                self.frameworks.get(framework).is_none_or(|f| !f.options.roles.contains(&role));
-            if left {
-                self.forget_refusals(framework, [&role]);
-                self.settle(framework, &role);
-            }
+        if let Some(known) = self.frameworks.get(framework) {
+            left.retain(|role| !known.options.roles.contains(role));
+        }
+        self.forget_refusals(framework, &left);
+        for role in &left {
+            self.settle(framework, role);
         }
         self.schedule_framework(now, framework);
     }

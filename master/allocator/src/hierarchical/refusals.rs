@@ -125,10 +125,17 @@ impl Refusals {
     }
 
     pub(super) fn forget_client(&mut self, client: NodeId) {
-        for agent in self.by.remove(&client).iter().flat_map(AgentSet::iter) {
-            self.change(agent, |all| {
-                all.drain(of(all, client));
-            });
+        self.forget_clients(&BTreeSet::from([client]));
+    }
+
+    /// Removes the decline filters of many clients (frameworks in roles), with one scan of each agent's filters.
+    pub(super) fn forget_clients(&mut self, clients: &BTreeSet<NodeId>) {
+        let mut agents = AgentSet::default();
+        for own in clients.iter().filter_map(|client| self.by.remove(client)) {
+            agents.insert_all(&own);
+        }
+        for agent in agents.iter() {
+            self.change(agent, |all| all.retain(|refusal| !clients.contains(&refusal.client)));
         }
     }
 

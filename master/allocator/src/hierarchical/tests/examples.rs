@@ -621,3 +621,22 @@ fn port_of_two_frameworks_stays_allocated_when_one_releases_it() {
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     assert_eq!(allocate(&mut a, at(1000)), ["A r s1 cpus:1; mem:64"]);
 }
+
+#[test]
+fn revive_of_several_roles_keeps_the_decline_filters_of_other_roles() {
+    let mut a = allocator();
+    a.add_framework(at(0), &"A".into(), in_roles(&["x", "y", "z"]));
+    let total: Resources =
+        ["x", "y", "z"].into_iter().map(|role| reserved(room(1, 64), role)).sum();
+    add_agent(&mut a, at(0), "s1", total);
+    let offers = a.allocate(at(0));
+    assert_eq!(offers.len(), 3);
+    for offer in offers {
+        recover(&mut a, at(0), "A", "s1", &offer.resources, Some(Duration::from_secs(60)));
+    }
+    a.revive(at(1000), &"A".into(), &["x".to_owned(), "z".to_owned()]);
+    let offers = a.allocate(at(2000));
+    let mut roles = Vec::from_iter(offers.iter().map(|offer| &*offer.role));
+    roles.sort_unstable();
+    assert_eq!(roles, ["x", "z"]);
+}
