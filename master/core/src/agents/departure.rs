@@ -166,7 +166,7 @@ impl Master {
 
     /// Removes the frameworks of the `lost` tasks that are unattended (run without a scheduler) and have no tasks left.
     /// See `attend`.
-    fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
+    pub(super) fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
         frameworks.into_iter().for_each(|framework| self.attend(now, framework));

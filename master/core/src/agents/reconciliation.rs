@@ -64,13 +64,11 @@ impl Master {
             added.extend(self.adopt(now, id, &key, info, task, back));
             seen.insert(key);
         }
-        let expected: Vec<(FrameworkId, TaskId)> = match self.agents.get(id) {
+        let missing: BTreeSet<(FrameworkId, TaskId)> = match self.agents.get(id) {
             Some(agent) => agent.tasks().difference(&seen).cloned().collect(),
-            None => Vec::new(),
+            None => BTreeSet::new(),
         };
-        for (framework, task) in expected {
-            self.settle_missing(now, &framework, &task, back);
-        }
+        self.settle_missing(now, &missing, back);
         if !added.is_empty() {
             let place = PlaceTasks { placements: added };
             settlement.position = self.output.persist(CommandKind::PlaceTasks(place));
@@ -164,22 +162,43 @@ impl Master {
         self.send_status(framework, status, Position(0));
     }
 
-    /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or the agent lost the
-    /// task, for example in a reboot. A terminal state that was already reported is kept. A task whose terminal update
-    /// was acknowledged cannot get here, because it is removed from the registry before the agent drops it.
+    /// Ends the tasks that the agent did not report, and removes them from the registry with one command.
     fn settle_missing(
         &mut self,
         now: Now,
-        framework_id: &FrameworkId,
-        id: &TaskId,
+        missing: &BTreeSet<(FrameworkId, TaskId)>,
         back: &RegistrationContext,
     ) {
         if is_on(Bug::MasterMissesNoLaunch) {
             return;
         }
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        let mut statuses = Vec::new();
+        for (framework, id) in missing {
+            if let Some(status) = self.end_missing(now, framework, id, back) {
+                statuses.push((framework, status));
+            }
+        }
+        let position = self.forget_tasks(missing);
+        for (framework, status) in statuses {
+            self.send_status(framework, status, position);
+        }
+        self.attend_all(now, missing);
+    }
+
+    /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or the agent lost the
+    /// task, for example in a reboot. A terminal state that was already reported is kept. A task whose terminal update
+    /// was acknowledged cannot get here, because it is removed from the registry before the agent drops it.
+    /// Returns the task's final status.
+    fn end_missing(
+        &mut self,
+        now: Now,
+        framework_id: &FrameworkId,
+        id: &TaskId,
+        back: &RegistrationContext,
+    ) -> Option<v1::TaskStatus> {
+        let framework = self.frameworks.get_mut(framework_id)?;
         let aware = framework.partition_aware();
-        let Some(mut task) = framework.task_mut(id) else { return };
+        let mut task = framework.task_mut(id)?;
         task.holds_resources = false;
         // Check for a reboot first. The agent reports the sequence number of the last launch that it received, but does
         // not sync that number to disk. After a reboot the number may be too low, so it cannot prove that the task
@@ -200,8 +219,6 @@ impl Master {
         task.last_status = Some(Arc::new(status.clone()));
         self.set_task_state(now, framework_id, id, status.state());
         self.view_task(framework_id, id);
-        let position = self.forget_task(framework_id, id);
-        self.send_status(framework_id, status, position);
-        self.attend(now, framework_id);
+        Some(status)
     }
 }

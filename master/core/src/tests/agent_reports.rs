@@ -178,3 +178,16 @@ fn limits_roles_of_reported_executors_of_a_removed_framework() {
     let roles = Vec::from_iter(ending.flat_map(|resources| resources.allocation_roles()));
     assert_eq!((roles.len(), &*roles[0]), (100, "r0"));
 }
+
+#[test]
+fn removes_all_missing_tasks_with_one_command() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let tasks = (0..50).map(|n| listed(&id.value, &task(&format!("t{n}"), "c-S0", "cpus:1")));
+    report(&mut cluster, 0, Register { tasks: tasks.collect(), ..Register::default() });
+    assert_eq!(cluster.registry.placements.len(), 50);
+    let commands = cluster.log.len();
+    report(&mut cluster, 0, Register::default());
+    assert!(cluster.registry.placements.is_empty());
+    assert!(cluster.log.len() < commands + 5, "{} commands", cluster.log.len() - commands);
+}
