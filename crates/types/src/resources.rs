@@ -32,6 +32,22 @@ struct Entry {
     copies: u32,
 }
 
+impl Entry {
+    /// Subtracts an entry for the same kind of resource. Returns whether nothing is left.
+    fn subtract(&mut self, other: &Entry) -> bool {
+        if other.resource.is_counted() {
+            self.copies = self.copies.saturating_sub(other.copies);
+        } else {
+            self.resource.value.subtract(&other.resource.value);
+        }
+        self.is_empty()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.copies == 0 || self.resource.value.is_empty()
+    }
+}
+
 impl Resources {
     pub const fn new() -> Resources {
         Resources(None)
@@ -141,19 +157,13 @@ impl Resources {
             return Some(Resources::new());
         }
         let mut left = self.clone();
+        let mut emptied = false;
         for asked in other.list() {
             let at = left.contains_entry(asked)?;
-            let held = &mut left.list_mut()[at];
-            let emptied = if asked.resource.is_counted() {
-                held.copies -= asked.copies;
-                held.copies == 0
-            } else {
-                held.resource.value.subtract(&asked.resource.value);
-                held.resource.value.is_empty()
-            };
-            if emptied {
-                left.list_mut().remove(at);
-            }
+            emptied |= left.list_mut()[at].subtract(asked);
+        }
+        if emptied {
+            left.list_mut().retain(|entry| !entry.is_empty());
         }
         Some(left)
     }
@@ -161,19 +171,13 @@ impl Resources {
     /// Subtracts `other`, ignoring any part that this list does not contain.
     pub fn without(&self, other: &Resources) -> Resources {
         let mut left = self.clone();
+        let mut emptied = false;
         for asked in other.list() {
             let Ok(at) = left.position(&asked.resource) else { continue };
-            let held = &mut left.list_mut()[at];
-            let emptied = if asked.resource.is_counted() {
-                held.copies = held.copies.saturating_sub(asked.copies);
-                held.copies == 0
-            } else {
-                held.resource.value.subtract(&asked.resource.value);
-                held.resource.value.is_empty()
-            };
-            if emptied {
-                left.list_mut().remove(at);
-            }
+            emptied |= left.list_mut()[at].subtract(asked);
+        }
+        if emptied {
+            left.list_mut().retain(|entry| !entry.is_empty());
         }
         left
     }

@@ -364,12 +364,6 @@ fn unused(total: &Resources, used: &Resources) -> Resources {
     if let Some(rest) = total.checked_sub(used) {
         return rest;
     }
-    let mut rest = total.clone();
-    for resource in used.iter() {
-        rest = match rest.checked_sub(&Resources::from(resource.clone())) {
-            Some(rest) => rest,
-            None => rest.filter(|other| other.name != resource.name),
-        };
-    }
-    rest
+    let overcommitted = used.without(total).names();
+    total.without(used).filter(|resource| !overcommitted.contains(&resource.name))
 }

@@ -640,3 +640,19 @@ fn revive_of_several_roles_keeps_the_decline_filters_of_other_roles() {
     roles.sort_unstable();
     assert_eq!(roles, ["x", "z"]);
 }
+
+/// Takes minutes if each release copies the agent's resources once per kind of resource.
+#[test]
+fn handles_an_overcommitted_agent_with_many_kinds_of_resources() {
+    let mut a = allocator();
+    let kinds: Resources = (0..2000).map(|n| reserved(room(0, 2), &format!("o{n:04}"))).sum();
+    let half = kinds.map(|resource| resource.value = Value::Scalar(Scalar::from_units(1)));
+    let used = BTreeMap::from([(("B".into(), "r".to_owned()), half + room(1000, 0))]);
+    let total = kinds + room(1, 64);
+    a.add_agent(at(0), &"s1".into(), total, used, AgentOptions::default());
+    for _ in 0..200 {
+        recover(&mut a, at(0), "B", "s1", &room(1, 0).allocate("r"), None);
+    }
+    a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
+    assert_eq!(allocate(&mut a, at(1000)), ["A r s1 mem:64"]);
+}
