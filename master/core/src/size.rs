@@ -328,7 +328,7 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
 /// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration. The limit bounds
 /// the cost of adding up their resources. Tasks that the master already knows do not count, because they were checked
 /// at launch.
-const USED_RANGES_MAX: usize = 5000;
+pub(crate) const USED_RANGES_MAX: usize = 5000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
     let count = |resources: &[v1::Resource]| -> usize {

@@ -10,7 +10,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, TaskId};
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, Resources, TaskId};
 use prost::Message;
 
 use crate::effect::ViewChange;
@@ -25,6 +25,8 @@ pub(super) struct RegistrationContext {
     pub(super) rebooted: bool,
     /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
     pub(super) given_up: bool,
+    /// The agent's resources that unknown tasks may use.
+    pub(super) reportable: Resources,
 }
 
 /// The result of reconciling an agent's tasks.
@@ -113,7 +115,7 @@ impl Master {
             self.output.view(ViewChange::Task(seen));
             return None;
         }
-        let resources = reported_resources(&info.resources, self.agents.get(agent)?.total(), &role);
+        let resources = reported_resources(&info.resources, &back.reportable, &role);
         let placement = Placement {
             framework_id: framework_id.to_string(),
             task_id: id.to_string(),

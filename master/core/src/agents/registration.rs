@@ -154,12 +154,14 @@ impl Master {
             admitted = admitted.max(self.persist_agent(now, &id, agent_record::State::Admitted));
         }
         admitted = admitted.max(self.adopt_frameworks(now, &register));
-        let back = RegistrationContext { last: last_launch(&register), rebooted, given_up };
+        let reportable = self.reportable_resources(&id);
+        let back =
+            RegistrationContext { last: last_launch(&register), rebooted, given_up, reportable };
         let settlement = match register.task_digest.is_empty() {
             true => self.settle_tasks(now, &id, &register.tasks, &back),
             false => Reconciliation::default(),
         };
-        self.settle_executors(&id, &register.executors);
+        self.settle_executors(&id, &register.executors, &back.reportable);
         self.settle_ending(&id, &register);
         let operations = self.settle_operations(&id, &register.operations, back.last);
         let admitted = admitted.max(settlement.position).max(operations);

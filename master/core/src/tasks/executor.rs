@@ -120,7 +120,12 @@ impl Master {
     }
 
     /// Reconciles the executors that a registering agent reports. The agent is added to the allocator afterwards.
-    pub(crate) fn settle_executors(&mut self, id: &AgentId, reported: &[AgentExecutor]) {
+    pub(crate) fn settle_executors(
+        &mut self,
+        id: &AgentId,
+        reported: &[AgentExecutor],
+        reportable: &Resources,
+    ) {
         let key = |executor: &AgentExecutor| {
             let of = &executor.executor_info.as_ref()?.executor_id;
             Some((FrameworkId::from(executor.framework_id.as_str()), ExecutorId::from(of)))
@@ -149,8 +154,7 @@ impl Master {
             }
             let roles_of_tasks = roles_of_tasks.get_or_insert_with(|| self.roles_of_tasks(id));
             let role = self.role_of_executor(&key, &info, roles_of_tasks);
-            let Some(agent) = self.agents.get(id) else { return };
-            let resources = reported_resources(&info.resources, agent.total(), &role);
+            let resources = reported_resources(&info.resources, reportable, &role);
             self.add_executor(id, key, Executor { info, role, resources });
         }
     }

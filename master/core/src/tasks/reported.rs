@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, RESOURCES_MAX, Resource, Resources, Scalar, Value, validate_role};
+use mezzo_types::{
+    AgentId, FrameworkId, RESOURCES_MAX, Resource, Resources, Scalar, Value, validate_role,
+};
 
 use crate::master::Master;
+use crate::tasks::LaunchPosition;
 use crate::{size, validation};
 
 /// Returns the allocation role that the resources name, unless that role is invalid. The allocator's memory for a role
@@ -45,6 +48,24 @@ pub(crate) fn reported_resources(
 }
 
 impl Master {
+    /// Returns the agent's resources that newly reported tasks and executors may use. Ranges are left out once the
+    /// master stores too many ranges from earlier reports, because the limit per registration does not cover those.
+    pub(crate) fn reportable_resources(&self, id: &AgentId) -> Resources {
+        let Some(agent) = self.agents.get(id) else { return Resources::new() };
+        let tasks = agent.tasks().iter().filter_map(|key| self.frameworks.task(&key.0, &key.1));
+        let adopted = tasks.filter(|task| task.launch == LaunchPosition::default());
+        let executors = agent.executors().values().map(|executor| &executor.resources);
+        let stored = adopted.map(|task| &task.resources).chain(executors).flat_map(Resources::iter);
+        let ranges = stored.map(|resource| match &resource.value {
+            Value::Ranges(ranges) => ranges.iter().count(),
+            Value::Scalar(_) | Value::Set(_) => 0,
+        });
+        if ranges.sum::<usize>() <= size::USED_RANGES_MAX {
+            return agent.total().clone();
+        }
+        agent.total().filter(|resource| !matches!(resource.value, Value::Ranges(_)))
+    }
+
     /// Returns the part of a reported task that the master may store, or `None` if the task is to be ignored. Without
     /// room in its principal's memory budget, a known task loses its details and an unknown task is ignored.
     pub(crate) fn storable_task(

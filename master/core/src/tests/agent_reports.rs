@@ -13,7 +13,7 @@ use crate::LinkId;
 fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToAgent> {
     let info = register.agent_info.get_or_insert_default();
     info.id = Some(v1::AgentId { value: format!("c-S{number}") });
-    info.resources = resources("cpus:100;mem:1024");
+    info.resources = resources("cpus:100;mem:1024;ports:[1-60000]");
     let link = LinkId(1_000_000 * (number + 1) + cluster.log.len() as u64);
     cluster.agent_says(link, ToMaster::Register(Box::new(register)));
     cluster.take_messages(link)
@@ -190,4 +190,19 @@ fn removes_all_missing_tasks_with_one_command() {
     report(&mut cluster, 0, Register::default());
     assert!(cluster.registry.placements.is_empty());
     assert!(cluster.log.len() < commands + 5, "{} commands", cluster.log.len() - commands);
+}
+
+#[test]
+fn limits_port_ranges_across_registrations() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let mut tasks = Vec::new();
+    for number in 0..4 {
+        let ports = (0..3000).map(|n| format!("{0}-{0}", 1 + 6000 * number + 2 * n));
+        let wanted = format!("cpus:1;ports:[{}]", Vec::from_iter(ports).join(","));
+        tasks.push(listed(&id.value, &task(&format!("t{number}"), "c-S0", &wanted)));
+        report(&mut cluster, 0, Register { tasks: tasks.clone(), ..Register::default() });
+    }
+    let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
+    assert_eq!(Vec::from_iter(placed), [2, 2, 1, 1]);
 }
