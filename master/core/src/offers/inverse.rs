@@ -48,10 +48,19 @@ impl InverseOffers {
         self.due.insert(agent.clone());
     }
 
+    /// Returns the frameworks' responses for all machines.
+    pub(crate) fn answers_by_machine(&self) -> BTreeMap<&MachineKey, Vec<InverseOfferStatus>> {
+        let mut answers: BTreeMap<&MachineKey, Vec<InverseOfferStatus>> = BTreeMap::new();
+        for asked in self.asked.values() {
+            answers.entry(&asked.machine).or_default().extend(asked.answer.clone());
+        }
+        answers
+    }
+
     /// Returns the frameworks' responses for a machine.
+    #[cfg(test)]
     pub(crate) fn answers_for(&self, machine: &MachineKey) -> Vec<InverseOfferStatus> {
-        let of_it = self.asked.values().filter(|asked| asked.machine == *machine);
-        of_it.filter_map(|asked| asked.answer.clone()).collect()
+        self.answers_by_machine().remove(machine).unwrap_or_default()
     }
 
     /// Checks that the two indexes of outstanding inverse offers agree: `out` (by offer id) and `asked` (by agent and

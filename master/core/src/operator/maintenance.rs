@@ -231,12 +231,13 @@ impl Master {
 
     pub(crate) fn view_maintenance(&mut self) {
         let mut status = ClusterStatus::default();
+        let mut answers = self.inverse_offers.answers_by_machine();
         for (key, machine) in &self.maintenance.machines {
             if machine.down {
                 status.down_machines.push(key.to_proto());
                 continue;
             }
-            let statuses = self.inverse_offers.answers_for(key);
+            let statuses = answers.remove(key).unwrap_or_default();
             status.draining_machines.push(DrainingMachine { id: key.to_proto(), statuses });
         }
         let schedule = self.maintenance.schedule.clone();
