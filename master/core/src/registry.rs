@@ -57,13 +57,13 @@ impl Registry {
                 let id = FrameworkId::from(id);
                 if framework.state() == mezzo_proto::storage::v1::framework_record::State::Completed
                 {
-                    self.placements.retain(|(owner, _), _| *owner != id);
+                    self.remove_placements(&id);
                 }
                 self.frameworks.insert(id, framework.clone());
             }
             Kind::RemoveFramework(remove) => {
                 self.frameworks.remove(remove.framework_id.as_str());
-                self.placements.retain(|(owner, _), _| owner.as_ref() != remove.framework_id);
+                self.remove_placements(&FrameworkId::from(remove.framework_id.as_str()));
             }
             Kind::PlaceTasks(place) => {
                 for placement in &place.placements {
@@ -128,6 +128,15 @@ impl Registry {
             }
         }
     }
+
+    /// Removes the tasks of a framework, without scanning the tasks of other frameworks.
+    fn remove_placements(&mut self, id: &FrameworkId) {
+        let keys = self.placements.range((id.clone(), TaskId::from(""))..).map(|(key, _)| key);
+        let own = Vec::from_iter(keys.take_while(|key| key.0 == *id).cloned());
+        for key in own {
+            self.placements.remove(&key);
+        }
+    }
 }
 
 /// Returns whether the weight is the default, which is not stored.
@@ -138,4 +147,27 @@ pub fn is_default_weight(weight: &WeightInfo) -> bool {
 /// Returns whether the quota has neither guarantees nor limits, in which case it is not stored.
 pub fn is_no_quota(quota: &QuotaConfig) -> bool {
     quota.guarantees.is_empty() && quota.limits.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::storage::v1::RemoveFramework;
+
+    use super::*;
+
+    /// Takes minutes if each removal scans the tasks of all frameworks.
+    #[test]
+    fn removes_only_the_tasks_of_a_removed_framework() {
+        let mut registry = Registry::default();
+        for number in 0..100_000 {
+            let framework = FrameworkId::from(format!("f{number}").as_str());
+            registry.placements.insert((framework, TaskId::from("t")), Placement::default());
+        }
+        for number in 0..50_000 {
+            let remove = RemoveFramework { framework_id: format!("f{number}") };
+            registry.apply(&Command { command: Some(Kind::RemoveFramework(remove)) });
+        }
+        assert_eq!(registry.placements.len(), 50_000);
+        assert!(registry.placements.contains_key(&("f50000".into(), "t".into())));
+    }
 }
