@@ -16,12 +16,29 @@ pub struct Caller {
     /// The authenticated principal, if any.
     principal: Option<Principal>,
     acls: Arc<Acls>,
+    /// The source of `acls`, if they can change.
+    lists: Option<CurrentAcls>,
 }
 
 impl Caller {
     /// Creates a caller that is authorized against `acls`.
     pub fn new(principal: Option<Principal>, acls: Arc<Acls>) -> Caller {
-        Caller { principal, acls }
+        Caller { principal, acls, lists: None }
+    }
+
+    /// Creates a caller that is authorized against the ACLs that are in `lists` now.
+    pub fn with_current(principal: Option<Principal>, lists: CurrentAcls) -> Caller {
+        Caller { principal, acls: lists.now(), lists: Some(lists) }
+    }
+
+    /// Returns this caller with the ACLs that are in effect now. Call this after a wait whose length the client controls,
+    /// such as the wait for a request body.
+    #[must_use]
+    pub fn refreshed(&self) -> Caller {
+        match &self.lists {
+            Some(lists) => Caller::with_current(self.principal.clone(), lists.clone()),
+            None => self.clone(),
+        }
     }
 
     /// Adds middleware to `router` that attaches a `Caller` with the current ACLs to every request.
@@ -36,7 +53,7 @@ impl Caller {
     ) -> Router {
         let introduce = move |mut request: Request| {
             let principal = request.extensions_mut().remove::<Principal>();
-            let caller = Caller::new(principal, lists.now());
+            let caller = Caller::with_current(principal, lists.clone());
             let path = endpoint(request.uri().path().trim_end_matches('/'));
             let checked = match guarded.contains(&path) {
                 true => caller.check(Action::GetEndpoints, Some(path)),
@@ -48,9 +65,10 @@ impl Caller {
         router.layer(map_request(introduce))
     }
 
-    /// Returns the caller that the middleware attached, or else a caller without permissions.
+    /// Returns the caller that the middleware attached, with the ACLs that are in effect now. Without the middleware,
+    /// returns a caller without permissions.
     pub fn of(extensions: &http::Extensions) -> Caller {
-        extensions.get().cloned().unwrap_or_else(Caller::anonymous)
+        extensions.get::<Caller>().map_or_else(Caller::anonymous, Caller::refreshed)
     }
 
     /// Returns a caller without permissions.
@@ -92,4 +110,22 @@ impl Caller {
 
 fn forbidden(denied: Denied) -> (StatusCode, String) {
     (StatusCode::FORBIDDEN, format!("{denied}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::watch;
+
+    use super::*;
+
+    /// The attack: a client sends the headers of a request, and the body only after it has lost its permissions.
+    #[test]
+    fn slow_request_does_not_keep_revoked_permissions() {
+        let (acls, lists) = watch::channel(Arc::<Acls>::default());
+        let mut extensions = http::Extensions::new();
+        extensions.insert(Caller::with_current(None, lists.into()));
+        assert!(Caller::of(&extensions).may(Action::ViewFlags, None));
+        acls.send_replace(Arc::new(Acls::closed()));
+        assert!(!Caller::of(&extensions).may(Action::ViewFlags, None));
+    }
 }

@@ -152,7 +152,8 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
     };
     // Respond with 202 to a resource operation, because the agent applies the operation later.
     let code = if is_operation(&command) { StatusCode::ACCEPTED } else { StatusCode::OK };
-    match invoke(&context, command, &caller).await {
+    // The ACLs may have changed while the body arrived.
+    match invoke(&context, command, &caller.refreshed()).await {
         Ok(_) => Ok(code.into_response()),
         Err(CallError { code, message }) => {
             Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))

@@ -253,6 +253,8 @@ impl View {
             Snapshot::of(&state, false, &self.asked)
         };
         drop(listeners);
+        // Read the ACLs only now that the subscriber is registered, so that every later change closes its stream.
+        let caller = &caller.refreshed();
         let next = snapshot.last_event + 1;
         let mut beats = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mezzo_authorization::Acls;
 use mezzo_proto::recordio::Decoder;
 use mezzo_proto::v1::master::Event;
 use mezzo_proto::v1::master::event::Type;
@@ -254,4 +255,18 @@ async fn disconnects_subscriber_that_has_unread_events() {
     view.apply(framework("f"));
     view.pass().await;
     assert_eq!(watch.records().await, Err(CloseReason::Oldest));
+}
+
+/// Regression test: a SUBSCRIBE that waited while the ACLs changed kept the old permissions for as long as it lasted.
+#[tokio::test]
+async fn subscriber_gets_acls_that_changed_while_it_waited() {
+    let view = View::default();
+    let (acls, lists) = tokio::sync::watch::channel(std::sync::Arc::<Acls>::default());
+    let caller = mezzo_access::Caller::with_current(None, lists.into());
+    acls.send_replace(Acls::closed().into());
+    view.cut_off_listeners();
+    let mut watch = view.watch(&caller, Encoding::Protobuf);
+    view.apply(framework("f"));
+    view.pass().await;
+    assert!(futures::poll!(Box::pin(watch.records())).is_pending(), "the framework is hidden");
 }
