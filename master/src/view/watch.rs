@@ -38,7 +38,8 @@ const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// cluster.
 const KEPT_BATCHES: usize = 1024;
 /// A subscriber takes no further batch at once after this many bytes. The events that it has taken stay in memory until
-/// its client reads them, even if the shared buffer has dropped them.
+/// its client reads them, even if the shared buffer has dropped them. A subscriber takes whole batches, so a batch also
+/// ends after this many bytes.
 const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -196,9 +197,16 @@ impl View {
             (std::mem::take(&mut state.events), state.last_event + 1)
         };
         let mut first = end - cells.len() as u64;
-        for cells in cells.chunks(BATCH_EVENTS) {
+        let mut rest = cells.as_slice();
+        while !rest.is_empty() {
             // The batch's size counts against `KEPT_BYTES`. Use the length of its protobuf encoding as that size.
-            let bytes = cells.iter().map(|cell| cell.record(Encoding::Protobuf).len()).sum();
+            let (mut count, mut bytes) = (0, 0);
+            while count < rest.len().min(BATCH_EVENTS) && bytes < TAKEN_BYTES {
+                bytes += rest[count].record(Encoding::Protobuf).len();
+                count += 1;
+            }
+            let (cells, later) = rest.split_at(count);
+            rest = later;
             let batch = Batch {
                 first,
                 cells: cells.to_vec(),

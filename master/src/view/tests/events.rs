@@ -270,3 +270,20 @@ async fn subscriber_gets_acls_that_changed_while_it_waited() {
     view.pass().await;
     assert!(futures::poll!(Box::pin(watch.records())).is_pending(), "the framework is hidden");
 }
+
+/// Regression test: each stalled subscriber could keep a different batch of 4096 large events in memory.
+#[tokio::test]
+async fn subscriber_takes_burst_of_large_events_in_parts() {
+    let view = View::default();
+    view.apply(framework("f"));
+    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    for id in ["a", "b", "c"] {
+        let mut big = task("f", id, "a", TaskState::TaskRunning);
+        big.name = "x".repeat(300_000);
+        view.apply(ViewChange::Task(big));
+    }
+    view.pass().await;
+    for _ in 0..3 {
+        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+    }
+}
