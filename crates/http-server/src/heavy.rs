@@ -88,6 +88,18 @@ impl Connection {
     }
 }
 
+/// Wraps `work`, which a request handler is about to spawn, so that its [`HeavyWork`] jobs still count against the limits of
+/// the request's connection and principal.
+pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let connection = CONNECTION.try_with(Connection::clone).ok();
+    async move {
+        match connection {
+            Some(connection) => connection.answering(work).await,
+            None => work.await,
+        }
+    }
+}
+
 /// The permits that a request holds during heavy work. They limit the concurrent work of its connection and of its
 /// principal.
 #[derive(Debug)]

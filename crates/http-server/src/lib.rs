@@ -68,7 +68,7 @@ pub use body::{BodyRefusal, Received, answer_body, read_body};
 pub use budget::{Budget, Busy, Charge};
 pub use busy_connections::Priority;
 pub use connection_limiter::ConnectionLimiter;
-pub use heavy::HeavyWork;
+pub use heavy::{HeavyWork, for_same_connection};
 pub use leases::Leases;
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_toggle::parse_log_toggle;

@@ -26,7 +26,8 @@ pub(crate) mod stream_names;
 
 use std::sync::Arc;
 
-use mezzo_http_server::{Budget, Busy, Limits};
+use bytes::Bytes;
+use mezzo_http_server::{Budget, Busy, Charge, Limits, Received};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
@@ -94,4 +95,15 @@ impl Context {
             false => Ok(()),
         }
     }
+}
+
+/// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP bodies. `charge`
+/// reserves the memory of `bytes`; it is empty for a message of a stream, because the stream keeps its last message charged.
+async fn parse_message<T: Send + 'static>(
+    bytes: Bytes,
+    charge: Charge,
+    parse: impl FnOnce(Bytes) -> T + Send + 'static,
+) -> T {
+    let received = Received { bytes, charge: Arc::new(charge) };
+    received.parse(parse).await
 }

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use http::{Request, Response};
 use mezzo_access::Caller;
-use mezzo_http_server::{AnswerMemory, send_messages};
+use mezzo_http_server::{AnswerMemory, Budget, send_messages};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
 use mezzo_proto::v1::master::{Call, SubscribeRequest};
@@ -21,11 +21,11 @@ use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
 use tonic::{Code, Status};
 
 use super::operator::invoke;
-use super::operator_grpc::{Api, status};
+use super::operator_grpc::{Api, exhausted, status};
 use super::reads;
 use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
-use super::{Context, MAX_MESSAGE_BYTES};
+use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::leader::handle::Gone;
 use crate::view::{CloseReason, Watch};
 
@@ -126,8 +126,12 @@ where
 }
 
 /// Decodes a call, and drops the fields that the call does not use.
-fn decode_call(message: Bytes) -> Result<Call, Status> {
-    mezzo_proto::grpc::decode(&message).map(reads::without_unused_fields)
+async fn decode_call(budget: &Budget, message: Bytes) -> Result<Call, Status> {
+    let charge = budget.charge(message.len()).map_err(exhausted)?;
+    let decode = |message: Bytes| {
+        mezzo_proto::grpc::decode::<Call>(&message).map(reads::without_unused_fields)
+    };
+    parse_message(message, charge, decode).await
 }
 
 struct Invoke(Context);
@@ -139,8 +143,9 @@ impl UnaryService<Bytes> for Invoke {
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let context = self.0.clone();
         async move {
-            let caller = Caller::of(request.extensions());
-            let call = decode_call(request.into_inner())?;
+            let (_, extensions, message) = request.into_parts();
+            let call = decode_call(&context.budget, message).await?;
+            let caller = Caller::of(&extensions);
             if let Some(read) = reads::read_of(&call) {
                 let make = move |view: &crate::view::View| {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
@@ -167,10 +172,10 @@ impl ServerStreamingService<Bytes> for List {
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let context = self.0.clone();
-        let caller = Caller::of(request.extensions());
         async move {
             let (_, extensions, message) = request.into_parts();
-            let call = decode_call(message)?;
+            let call = decode_call(&context.budget, message).await?;
+            let caller = Caller::of(&extensions);
             let Some(read) = reads::read_of(&call) else {
                 let name = call.r#type().as_str_name();
                 return Err(Status::invalid_argument(format!(
@@ -254,4 +259,31 @@ fn ended(watch: &Watch, cut: &CloseReason) -> Status {
         CloseReason::Ended => Code::Unavailable,
     };
     Status::new(code, cut.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::v1::FrameworkId;
+    use mezzo_proto::v1::master::call::Teardown;
+
+    use super::*;
+
+    /// The attack: a principal without permissions occupies all threads of the runtime with large messages.
+    #[test]
+    fn decodes_large_call_on_blocking_thread() {
+        let framework_id = FrameworkId { value: "f".repeat(2 << 20) };
+        let call = Call { teardown: Some(Teardown { framework_id }), ..Call::default() };
+        let budget = Budget::new(3 << 20);
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+        runtime.expect("a runtime").block_on(async {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let mut decoded = std::pin::pin!(decode_call(&budget, call.encode_to_vec().into()));
+            assert!(futures::poll!(decoded.as_mut()).is_pending());
+            budget.charge(2 << 20).expect_err("the waiting message is charged");
+            drop(release);
+            occupied.await.expect("ends");
+            assert!(decoded.await.expect("valid").teardown.is_some());
+        });
+    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, Charge, Messages, send_messages};
+use mezzo_http_server::{Budget, Charge, Messages, for_same_connection, send_messages};
 use mezzo_master_core::{Answer, Refusal, StreamId};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, CallResult, ConnectResponse, call};
@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::scheduler_http::decode_protobuf;
-use super::{Context, MAX_MESSAGE_BYTES};
+use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::leader::handle::{Gone, Handle, PendingRequest, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
@@ -55,7 +55,10 @@ impl Api {
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
-        let Received { seq, call, charge, .. } = measure(&first)?.decode(&self.context.budget)?;
+        let budget = self.context.budget.clone();
+        let decode = move |first: Bytes| measure(&first).and_then(|first| first.decode(&budget));
+        let Received { seq, call, charge, .. } =
+            parse_message(first, Charge::default(), decode).await?;
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
@@ -72,7 +75,7 @@ impl Api {
         let taken = results.try_send(taken);
         taken.map_err(|error| Status::internal(error.to_string()))?;
         let (ended, over) = oneshot::channel();
-        tokio::spawn(read_calls(calls, self.clone(), stream, over, results));
+        tokio::spawn(for_same_connection(read_calls(calls, self.clone(), stream, over, results)));
         Ok(send_messages(responses(subscription, ended, receiver)))
     }
 }
@@ -141,11 +144,15 @@ async fn read_calls(
         };
         let Ok(Some(request)) = request else { break };
         let received = async {
-            let measured = measure(&request)?;
+            let measured =
+                parse_message(request.clone(), Charge::default(), |bytes: Bytes| measure(&bytes));
+            let measured = measured.await?;
             // Acquiring cannot fail in practice, because the semaphore is never closed.
             let room = Arc::clone(&room).acquire_many_owned(measured.kib()).await;
             let room = room.map_err(|error| Status::internal(error.to_string()))?;
-            Ok((measured.decode(&api.context.budget)?, room))
+            let (bytes, budget) = (measured.bytes.clone(), api.context.budget.clone());
+            let decode = move |_: Bytes| measured.decode(&budget);
+            Ok((parse_message(bytes, Charge::default(), decode).await?, room))
         };
         let (Received { seq, call, task_infos, charge }, room_taken) = match received.await {
             Ok(received) => received,
