@@ -28,6 +28,20 @@ const LAUNCH_TASK: u32 = 1;
 const LAUNCH_GROUP_TASK_GROUP: u32 = 1;
 const TASK_GROUP_TASKS: u32 = 1;
 
+/// Verifies the token in `authorization`. Returns its claims, or `None` if executor authentication is off. Call this
+/// before reading a call, so that a peer without a token cannot use the memory budget or the threads that parse calls.
+pub(super) fn authenticate(
+    context: &Context,
+    authorization: Option<&HeaderValue>,
+) -> Result<Option<ExecutorClaims>, Refusal> {
+    let Some(tokens) = &context.tokens else { return Ok(None) };
+    let Some(claims) = authorization.and_then(|shown| tokens.shown(shown)) else {
+        let message = "missing or invalid executor token; send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as `Authorization: Bearer`";
+        return Err(Refusal { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
+    };
+    Ok(Some(claims))
+}
+
 /// Checks that the token in `authorization` belongs to the executor named in the call. Returns the token's container,
 /// or `None` if executor authentication is off.
 pub(super) fn admit(
@@ -35,11 +49,7 @@ pub(super) fn admit(
     authorization: Option<&HeaderValue>,
     call: &Call,
 ) -> Result<Option<ContainerId>, Refusal> {
-    let Some(tokens) = &context.tokens else { return Ok(None) };
-    let Some(claims) = authorization.and_then(|shown| tokens.shown(shown)) else {
-        let message = "missing or invalid executor token; send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as `Authorization: Bearer`";
-        return Err(Refusal { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
-    };
+    let Some(claims) = authenticate(context, authorization)? else { return Ok(None) };
     if (&claims.fid, &claims.eid) == (&call.framework_id.value, &call.executor_id.value) {
         return Ok(Some(claims.cid.into()));
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
+use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use http::{HeaderValue, StatusCode};
 use mezzo_access::Authenticated;
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
 use mezzo_http_server::{Messages, Received, send_messages};
@@ -55,6 +55,8 @@ impl Api {
         let (metadata, extensions, _) = request.into_parts();
         let mut calls = Messages::of(&extensions, MAX_EXECUTOR_BYTES)?;
         let authorization = metadata.into_headers().remove(AUTHORIZATION);
+        executor::authenticate(&self.context, authorization.as_ref())
+            .map_err(|refusal| Status::unauthenticated(refusal.message))?;
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
@@ -67,10 +69,7 @@ impl Api {
             Status::invalid_argument(format!("Failed to validate Executor::Call: {error}"))
         })?;
         let admitted = executor::admit(&self.context, authorization.as_ref(), &call);
-        let container = admitted.map_err(|refusal| match refusal.code {
-            StatusCode::UNAUTHORIZED => Status::unauthenticated(refusal.message),
-            _ => Status::permission_denied(refusal.message),
-        })?;
+        let container = admitted.map_err(|refusal| Status::permission_denied(refusal.message))?;
         Authenticated::record(&extensions, &call.framework_id.value);
         let subscribed = self.context.executors.subscribe(call, container).await;
         let subscription = subscribed
@@ -238,7 +237,7 @@ mod tests {
         assert!((MESSAGE_BYTES_MAX..2 * MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 
-    /// The attack: peers without a token occupy all threads of the runtime with large messages.
+    /// The attack: executors occupy all threads of the runtime with large messages.
     #[test]
     fn decodes_large_request_on_blocking_thread() {
         let message = Some(call::Message { data: vec![7; 2 << 20].into() });

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{StatusCode, header};
-use mezzo_access::Authenticated;
+use mezzo_access::{Authenticated, discard};
 use mezzo_agent_core::{ExecutorRefusal, validate_call};
 use mezzo_proto::recordio;
 use mezzo_proto::v1::executor::{Call, call};
@@ -25,12 +25,16 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
 
 async fn answer(context: Context, request: Request) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
+    let shown = parts.headers.get(header::AUTHORIZATION);
+    if let Err(refusal) = executor::authenticate(&context, shown) {
+        discard(body).await;
+        return Err(refusal);
+    }
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_EXECUTOR_BYTES).await?;
     validate_call(&call)
         .map_err(|error| Refusal::bad(format!("Failed to validate Executor::Call: {error}")))?;
-    let shown = parts.headers.get(header::AUTHORIZATION);
     let container = executor::admit(&context, shown, &call)?;
     Authenticated::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
@@ -64,4 +68,24 @@ fn stream(subscription: Subscription, encoding: Encoding) -> Response {
         (header::CACHE_CONTROL, "no-store".to_owned()),
     ];
     (StatusCode::OK, headers, Body::from_stream(records)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use mezzo_access::ExecutorTokens;
+
+    use super::*;
+    use crate::view::View;
+
+    /// The attack: peers without a token fill the agent's memory budget with large bodies.
+    #[tokio::test]
+    async fn rejects_call_without_token_before_reading_its_body() {
+        let tokens = Some(ExecutorTokens::new(b"secret"));
+        let context = Context { tokens, ..Context::idle(View::default()) };
+        let endless = Body::from_stream(futures::stream::pending::<std::io::Result<Bytes>>());
+        let request = http::Request::post("/").header(header::CONTENT_TYPE, "application/json");
+        let response = handle(context, request.body(endless).unwrap()).now_or_never();
+        assert_eq!(response.expect("does not wait").status(), StatusCode::UNAUTHORIZED);
+    }
 }
