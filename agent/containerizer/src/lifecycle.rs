@@ -6,6 +6,7 @@ mod destroy;
 mod ending;
 mod launching;
 mod mailbox;
+mod output_saver;
 mod update;
 
 use std::future;
@@ -14,11 +15,12 @@ use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
-use mezzo_agent_launcher::{LastOutput, LauncherClient};
+use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use self::output_saver::OutputSaver;
 use crate::checks::Target;
 use crate::launch::LaunchError;
 use crate::process::ExitWatch;
@@ -56,7 +58,7 @@ pub(crate) struct ContainerTask {
     limitation_reported: bool,
     /// The command's output pipes and log files. They are held open while the container is killed, so that the output
     /// left in the pipes can still be written to the logs.
-    last_output: Option<LastOutput>,
+    last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
     /// Signals that arrived before the command started. They are sent once the command runs.
     deferred_signals: Vec<i32>,

@@ -65,7 +65,8 @@ impl Process {
             .min_by_key(|process| (process.start_time_ticks, process.pid))
     }
 
-    /// Opens the command's output pipes and log files. Returns `None` if the process has ended.
+    /// Opens the command's output pipes and log files. Returns `None` if the process has ended. Blocks for as long as
+    /// the task keeps a pipe locked.
     pub(crate) fn last_output(self) -> io::Result<Option<LastOutput>> {
         let output = LastOutput::of(self.pid);
         // If the process still runs, its pid was not reused meanwhile.

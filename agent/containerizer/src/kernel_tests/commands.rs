@@ -282,3 +282,21 @@ async fn slow_downloads_delay_only_their_own_framework() {
     }
     f.finish().await;
 }
+
+/// Regression test: the agent waited for the lock of the task's output pipe before it killed the task.
+#[tokio::test(flavor = "multi_thread")]
+async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
+    let mut f = Fixture::new().await;
+    let program = "import os, signal, socket; signal.alarm(40); ends = socket.socketpair(); \
+                   os.mkdir('ready'); os.splice(ends[0].fileno(), 1, 1)";
+    f.containers.launch(spec("c1", &format!("exec python3 -c \"{program}\"")));
+    f.started().await;
+    f.until("the task is about to lock its pipe", |f| f.sandbox("c1").join("ready").exists()).await;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let begun = std::time::Instant::now();
+    f.containers.destroy(&"c1".into());
+    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert!(begun.elapsed() < Duration::from_secs(20), "the kill waited for the task's alarm");
+    f.destroyed("c1").await;
+    f.finish().await;
+}

@@ -6,6 +6,7 @@ use mezzo_agent_container::{ContainerEvent, Ending};
 use nix::libc::SIGKILL;
 use tokio::task;
 
+use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
 use crate::process::{ExitWatch, recorded_ending};
 use crate::{Process, chain};
@@ -34,7 +35,7 @@ impl ContainerTask {
             known => known,
         };
         if let Some(output) = self.last_output.take()
-            && let Ok(Err(error)) = task::spawn_blocking(|| output.flush_to_logs()).await
+            && let Err(error) = output.finish().await
         {
             tracing::warn!(
                 container = %self.id, %error,
@@ -75,7 +76,7 @@ impl ContainerTask {
     /// Kills all processes and waits until the exit of the command is reported.
     async fn kill(&mut self) {
         if let State::Running(process) = self.state {
-            self.last_output = process.last_output().ok().flatten();
+            self.last_output = OutputSaver::start(process).await.ok();
         }
         while self.may_be_running() {
             if let Some(Err(error)) = self.container().map(|container| container.cgroup.kill()) {
