@@ -25,7 +25,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::SystemTime;
@@ -33,7 +33,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use mezzo_agent_sys::{get_xattr, set_xattr};
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, openat, renameat};
+use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, open, openat, renameat};
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
@@ -199,9 +199,11 @@ impl Log {
         inode: Option<u64>,
         locks: LogLocks,
     ) -> io::Result<Log> {
-        let flags = OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-        let file = File::from(openat(&directory, name, flags, Mode::empty())?);
-        let facts = file.metadata()?;
+        // Check the file before opening it. Opening a named pipe waits for the pipe's lock even with `O_NONBLOCK`, and a
+        // task can hold that lock forever.
+        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let found = File::from(openat(&directory, name, flags, Mode::empty())?);
+        let facts = found.metadata()?;
         // The task may have replaced the file with a hard link to another user's file.
         let made = match inode {
             Some(inode) => facts.ino() == inode,
@@ -215,6 +217,10 @@ impl Log {
                 "the log file '{name}' was replaced; it is not the file that the agent created"
             )));
         }
+        // Reopen the same file, even if the path has changed.
+        let again = format!("/proc/self/fd/{}", found.as_raw_fd());
+        let flags = OFlag::O_RDWR | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+        let file = File::from(open(again.as_str(), flags, Mode::empty())?);
         Ok(Log { directory, inode: facts.ino(), file, name: name.to_owned(), locks })
     }
 

@@ -211,6 +211,21 @@ fn does_not_follow_links_planted_by_task() {
     Log::open(fixture.directory(), "stdout", inode, LogLocks::default()).expect_err("another");
 }
 
+/// Regression test: opening a named pipe that the task kept locked blocked the agent forever.
+#[test]
+fn does_not_open_a_pipe_that_replaces_the_output_file() {
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+    let fixture = Fixture::new(&std::env::temp_dir());
+    let path = fixture.path("stdout");
+    std::fs::remove_file(&path).expect("removes");
+    nix::unistd::mkfifo(&path, Mode::S_IRWXU).expect("makes a pipe");
+    let reader = open(&path, OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).expect("opens");
+    Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a pipe");
+    // The reader gets `POLLHUP` once a writer has opened and closed the pipe.
+    let mut watched = [PollFd::new(reader.as_fd(), PollFlags::POLLIN)];
+    assert_eq!(poll(&mut watched, PollTimeout::ZERO), Ok(0));
+}
+
 /// Regression test: `truncate -s 2T stdout` made the agent write zeros to the disk for hours.
 #[test]
 fn rotates_a_huge_hole_at_once_and_without_using_space() {
