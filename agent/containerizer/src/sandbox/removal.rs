@@ -50,14 +50,13 @@ pub(crate) fn remove_tree(
     let parent = open(parent, flags, Mode::empty()).map_err(failed)?;
     let root = openat(&parent, name, flags, Mode::empty()).map_err(failed)?;
     let mut removal = Removal { root: &root, stop, moved: 0, failed: None };
-    loop {
-        let before = removal.moved;
-        removal.contents(&root, &path, 0)?;
-        // Deeply nested directories are moved to the root of the tree instead of being removed. Repeat until a pass
-        // moves no directory.
-        if removal.moved == before {
-            break;
-        }
+    removal.contents(&root, &path, 0)?;
+    // Remove the moved directories by name. Listing the root again can be slow even if it is almost empty, because ext4
+    // never shrinks a directory.
+    let mut next = 0;
+    while next < removal.moved {
+        removal.entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
+        next += 1;
     }
     if let Some(error) = removal.failed {
         return Err(error);
@@ -68,8 +67,8 @@ pub(crate) fn remove_tree(
 struct Removal<'a> {
     root: &'a OwnedFd,
     stop: &'a AtomicBool,
-    /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root of the tree, where
-    /// the next pass removes them.
+    /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root of the tree, to be
+    /// removed later.
     moved: u64,
     failed: Option<RemovalError>,
 }
@@ -91,51 +90,48 @@ impl Removal<'_> {
             }
         };
         for entry in entries {
-            if self.stop.load(Ordering::Relaxed) {
-                return Err(RemovalError::Stopped);
-            }
-            let name = match entry {
-                Ok(entry) => entry.file_name(),
+            match entry {
+                Ok(entry) => self.entry(directory, path, &entry.file_name(), depth)?,
                 Err(error) => {
                     self.note(path, errno_of(&error));
-                    return Ok(());
-                }
-            };
-            let name = name.as_os_str();
-            let path = || path.join(name);
-            match unlink(directory, name, UnlinkatFlags::NoRemoveDir) {
-                Ok(()) | Err(Errno::ENOENT) => continue,
-                Err(Errno::EISDIR) => {}
-                Err(errno) => {
-                    self.note(&path(), errno);
-                    continue;
+                    break;
                 }
             }
-            match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                Ok(()) | Err(Errno::ENOENT) => continue,
-                Err(Errno::ENOTEMPTY | Errno::EEXIST) => {}
-                Err(errno) => {
-                    self.note(&path(), errno);
-                    continue;
+        }
+        Ok(())
+    }
+
+    /// Removes the entry `name` of the directory at `parent`. Returns an error only if the removal is asked to stop.
+    fn entry(
+        &mut self,
+        directory: &OwnedFd,
+        parent: &Path,
+        name: &OsStr,
+        depth: usize,
+    ) -> Result<(), RemovalError> {
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(RemovalError::Stopped);
+        }
+        let path = || parent.join(name);
+        let unlinked = match unlink(directory, name, UnlinkatFlags::NoRemoveDir) {
+            Err(Errno::EISDIR) => unlink(directory, name, UnlinkatFlags::RemoveDir),
+            unlinked => unlinked,
+        };
+        let opened = match unlinked {
+            Ok(()) | Err(Errno::ENOENT) => return Ok(()),
+            Err(Errno::ENOTEMPTY | Errno::EEXIST) => open_directory(directory, name),
+            Err(errno) => Err(errno),
+        };
+        match opened {
+            Err(errno) => self.note(&path(), errno),
+            Ok(_) if depth >= DEPTH_MAX => self.move_up(directory, name, &path()),
+            Ok(inner) => {
+                self.contents(&inner, &path(), depth + 1)?;
+                match unlink(directory, name, UnlinkatFlags::RemoveDir) {
+                    // Ignore "directory not empty": the failure to remove an entry was already recorded.
+                    Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
+                    Err(errno) => self.note(&path(), errno),
                 }
-            }
-            let inner = match open_directory(directory, name) {
-                Ok(inner) => inner,
-                Err(errno) => {
-                    self.note(&path(), errno);
-                    continue;
-                }
-            };
-            if depth >= DEPTH_MAX {
-                self.move_up(directory, name, &path());
-                continue;
-            }
-            self.contents(&inner, &path(), depth + 1)?;
-            match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                // Ignore "directory not empty": either the failure to remove an entry was already recorded, or the next
-                // pass over the tree removes the directory.
-                Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
-                Err(errno) => self.note(&path(), errno),
             }
         }
         Ok(())
@@ -143,7 +139,7 @@ impl Removal<'_> {
 
     fn move_up(&mut self, directory: &OwnedFd, name: &OsStr, path: &Path) {
         loop {
-            let to = format!(".deep.{}", self.moved);
+            let to = moved_name(self.moved);
             self.moved += 1;
             match renameat(directory, name, self.root, to.as_str()) {
                 Ok(()) => return,
@@ -167,6 +163,11 @@ impl Removal<'_> {
             });
         }
     }
+}
+
+/// Returns the name that a deeply nested directory gets in the root of the tree.
+fn moved_name(number: u64) -> String {
+    format!(".deep.{number}")
 }
 
 /// Unlinks an entry, clearing `chattr` protection if necessary.
@@ -317,5 +318,22 @@ mod tests {
         let stopped = remove_tree(fixture.parent.path(), "tree", &AtomicBool::new(true));
         assert!(matches!(stopped, Err(RemovalError::Stopped)));
         fixture.remove().expect("removes");
+    }
+
+    #[test]
+    fn lists_the_root_of_a_deep_tree_only_once() {
+        use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+        let parent = tempfile::tempdir().expect("tempdir");
+        let root = parent.path().join("tree");
+        fs::create_dir_all(root.join("d/".repeat(20 * DEPTH_MAX))).expect("directories");
+        let inotify = Inotify::init(InitFlags::IN_NONBLOCK).expect("inotify");
+        inotify.add_watch(&root, AddWatchFlags::IN_OPEN).expect("watches");
+        remove_tree(parent.path(), "tree", &AtomicBool::new(false)).expect("removes");
+        assert!(!root.exists());
+        let events = std::iter::from_fn(|| inotify.read_events().ok()).flatten();
+        let opened = events
+            .filter(|event| event.mask.contains(AddWatchFlags::IN_OPEN) && event.name.is_none());
+        // The root is opened once to get a descriptor, and once to list it.
+        assert!(opened.count() <= 2);
     }
 }
