@@ -7,20 +7,25 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind, SAFE_DEVICES};
 
 use super::{CgroupError, files};
 
-/// Denies all devices except the safe defaults and `devices`, then verifies the list. The cgroup must have no processes
-/// and no children.
+/// Denies all devices except the safe defaults and `devices`, then verifies the list. Changing the list briefly denies
+/// all devices, and fails if the cgroup has children.
 pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
+    let mut wanted = rules(devices);
+    wanted.sort_unstable();
+    let path = dir.join("devices.list");
+    let listed = || {
+        let mut found: Vec<String> = files::read(&path)?.lines().map(str::to_owned).collect();
+        found.sort_unstable();
+        Ok::<_, CgroupError>(found)
+    };
+    if listed()? == wanted {
+        return Ok(());
+    }
     files::write(&dir.join("devices.deny"), "a")?;
-    let rules = rules(devices);
     let allow = dir.join("devices.allow");
     // The kernel accepts only one rule per write.
-    rules.iter().try_for_each(|rule| files::write(&allow, rule))?;
-    let path = dir.join("devices.list");
-    let text = files::read(&path)?;
-    let mut found: Vec<&str> = text.lines().collect();
-    let mut wanted: Vec<&str> = rules.iter().map(String::as_str).collect();
-    found.sort_unstable();
-    wanted.sort_unstable();
+    wanted.iter().try_for_each(|rule| files::write(&allow, rule))?;
+    let found = listed()?;
     if found == wanted {
         return Ok(());
     }
@@ -74,5 +79,14 @@ mod tests {
         assert!(super::rules(&twice).contains(&"c 10:1 rw".to_owned()));
         let nothing = super::rules(&[Device::character(10, 1, Access::default())]);
         assert_eq!(nothing.len(), SAFE_DEVICES.len());
+    }
+
+    #[test]
+    fn does_not_rewrite_an_unchanged_list() {
+        let directory = tempfile::tempdir().expect("tempdir");
+        std::fs::write(directory.path().join("devices.list"), rules(&[]).join("\n"))
+            .expect("writes");
+        set(directory.path(), &[]).expect("nothing to write");
+        assert!(!directory.path().join("devices.deny").exists());
     }
 }
