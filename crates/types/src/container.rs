@@ -15,6 +15,7 @@ mod tests;
 use mezzo_proto::v1;
 use mezzo_proto::v1::container_info::Type;
 use mezzo_proto::v1::linux_info::IpcMode;
+use mezzo_proto::v1::r_limit_info::r_limit::Type as RlimitType;
 
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use rlimits::Rlimit;
@@ -181,7 +182,10 @@ impl ContainerRequest {
     /// host or other tenants whichever user it runs as.
     pub fn is_root_equivalent(&self) -> bool {
         let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
+        // CPU limits do not apply to a process with a real-time priority.
+        let is_real_time = |limit: &Rlimit| limit.kind == RlimitType::RlmtRtprio && limit.hard > 0;
         self.privileged
+            || self.rlimits.iter().any(is_real_time)
             || self.host_pid_namespace
             || self.host_ipc_namespace
             || (has_capabilities && !self.has_user_namespace())

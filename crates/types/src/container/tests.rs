@@ -152,6 +152,12 @@ fn privileged_container_has_no_user_namespace() {
 }
 
 #[test]
+fn real_time_priority_is_root_equivalent() {
+    assert!(docker(&[("ulimit", "rtprio=0:1")]).is_root_equivalent());
+    assert!(!docker(&[("ulimit", "rtprio=0"), ("ulimit", "nofile=64")]).is_root_equivalent());
+}
+
+#[test]
 fn absolute_container_path_needs_an_image() {
     let mut info = v1::ContainerInfo { volumes: vec![volume("/etc", "own")], ..mesos_info() };
     assert_refused(&info, "needs an image");
