@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
+use tonic::Status;
 
 use crate::limits::FREE_BYTES;
 use crate::stalled_bodies::{Lent, Loan};
@@ -43,6 +44,12 @@ pub struct Charge {
 )]
 pub struct Busy {
     of: usize,
+}
+
+impl From<Busy> for Status {
+    fn from(busy: Busy) -> Self {
+        Status::resource_exhausted(busy.to_string())
+    }
 }
 
 impl Budget {

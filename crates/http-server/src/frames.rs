@@ -133,8 +133,7 @@ impl<B> Frames<B> {
                 let length = u32::from_be_bytes(length);
                 progress.missing = u64::from(length);
                 let size = usize::try_from(length).unwrap_or(usize::MAX);
-                let charged = arrival.announced(size);
-                charged.map_err(|busy| Status::resource_exhausted(busy.to_string()))?;
+                arrival.announced(size)?;
             }
             let progress = &mut self.progress;
             let part = bytes.len().min(usize::try_from(progress.missing).unwrap_or(usize::MAX));

@@ -11,7 +11,7 @@ use mezzo_types::{Now, ResourceName, Scalar};
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use super::operator_grpc::{exhausted, status};
+use super::operator_grpc::status;
 use super::scheduler_grpc::unavailable;
 
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Allocation for Api {
         request: Request<ExplainRequest>,
     ) -> Result<Response<ExplainResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        let handle = self.context.handle_for(request.get_ref()).map_err(exhausted)?;
+        let handle = self.context.handle_for(request.get_ref())?;
         let subject = match request.into_inner().subject {
             Some(wire::explain_request::Subject::FrameworkId(id)) => Subject::Framework(id.into()),
             Some(wire::explain_request::Subject::Role(role)) => Subject::Role(role),

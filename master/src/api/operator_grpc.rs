@@ -1,7 +1,6 @@
 //! The operator API over gRPC: the calls of the HTTP API, plus Mezzo's extensions.
 
 use mezzo_access::{Audited, Caller};
-use mezzo_http_server::Busy;
 use mezzo_master_core::Answer;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{
@@ -65,7 +64,7 @@ impl Operator for Api {
     ) -> Result<Response<KillTaskResponse>, Status> {
         let caller = Caller::of(request.extensions());
         let request = request.into_inner();
-        let handle = self.context.handle_for(&request).map_err(exhausted)?;
+        let handle = self.context.handle_for(&request)?;
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
@@ -115,11 +114,6 @@ impl Operator for Api {
         })?;
         Ok(Response::new(IssueAgentTokenResponse { token }))
     }
-}
-
-/// Returns the status for a request that does not fit into the memory budget.
-pub(super) fn exhausted(busy: Busy) -> Status {
-    Status::resource_exhausted(busy.to_string())
 }
 
 /// Converts an HTTP status code to a gRPC status.

@@ -210,8 +210,7 @@ impl Measured {
 
     fn decode(self, budget: &Budget) -> Result<Received, Status> {
         let Measured { seq, bytes, size } = self;
-        let busy = |busy: mezzo_http_server::Busy| Status::resource_exhausted(busy.to_string());
-        let charge = budget.charge(size).map_err(busy)?;
+        let charge = budget.charge(size)?;
         let (call, task_infos) = decode_protobuf(&bytes).map_err(bad)?;
         Ok(Received { seq, call, task_infos, charge })
     }
