@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::quota::QuotaConfig;
-use mezzo_types::{FrameworkId, Quantities, Resources, Scalar, Value};
+use mezzo_types::{FrameworkId, Quantities, Resources, Scalar, Value, role_and_ancestors};
 
 use super::totals::Sums;
 use mezzo_legacy_json::is_multi_role;
@@ -109,12 +109,12 @@ impl Roles {
     ) -> BTreeMap<String, RoleUse> {
         let mut all: BTreeMap<String, RoleUse> = BTreeMap::new();
         for role in also {
-            for name in self_and_ancestors(role) {
+            for name in role_and_ancestors(role) {
                 all.entry(name.to_owned()).or_default();
             }
         }
         for (role, own) in &self.by_name {
-            for name in self_and_ancestors(role) {
+            for name in role_and_ancestors(role) {
                 let sum = all.entry(name.to_owned()).or_default();
                 sum.allocated.add_all(&own.allocated);
                 sum.offered.add_all(&own.offered);
@@ -190,11 +190,6 @@ fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
     #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
     let role = info.role.as_deref();
     vec![role.unwrap_or("*")]
-}
-
-/// Iterates over a role and its ancestors, for example `a/b/c`, `a/b`, `a`.
-fn self_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(role), |role| role.rsplit_once('/').map(|(above, _)| above))
 }
 
 #[cfg(test)]
