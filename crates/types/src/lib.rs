@@ -70,7 +70,7 @@ pub use resources::{RESOURCES_MAX, Resources};
 pub use resources_text::{ParseResourcesError, RESOURCES_SYNTAX_HINT};
 pub use role::{
     RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole, role_and_ancestors,
-    validate_role,
+    top_level_role, validate_role,
 };
 pub use scalar::{Scalar, ScalarError};
 pub use secrets::HasSecrets;

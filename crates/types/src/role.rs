@@ -96,6 +96,11 @@ pub fn is_same_or_subrole(role: &str, ancestor: &str) -> bool {
     role == ancestor || is_strict_subrole(role, ancestor)
 }
 
+/// Returns the first component of `role`: `a` for `a/b/c`.
+pub fn top_level_role(role: &str) -> &str {
+    role.split('/').next().unwrap_or(role)
+}
+
 /// Iterates over `role` and its ancestors, nearest first: `a/b/c`, `a/b`, `a`.
 pub fn role_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
     std::iter::once(role).chain(role.rmatch_indices('/').map(move |(at, _)| &role[..at]))

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{decoded_size, memory_of, v1};
-use mezzo_types::{RESOURCES_MAX, Resources, Value, check_attribute_sizes, user_of};
+use mezzo_types::{
+    RESOURCES_MAX, Resources, Value, check_attribute_sizes, top_level_role, user_of,
+};
 use prost::Message;
 
 use crate::operator::OperatorCommand;
@@ -280,8 +282,7 @@ fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<()
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {
         let Some(role) = resource.reservations.last().map(|last| last.role()) else { continue };
-        let top = role.split('/').next().unwrap_or(role);
-        let (count, bytes) = by_role.entry(top).or_default();
+        let (count, bytes) = by_role.entry(top_level_role(role)).or_default();
         *count += 1;
         *bytes += measure(resource);
     }

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
+use mezzo_types::{
+    AgentId, Conversion, ConversionError, FrameworkId, Now, Resources, top_level_role,
+};
 
 use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
-use super::quotas::{open, reserved_below, top};
+use super::quotas::{open, reserved_below};
 use crate::{
     AgentOptions, Allocation, Allocator, Explanation, FrameworkOptions, MAXIMUM_REFUSAL, Quota,
     Subject, Violation,
@@ -284,7 +286,7 @@ impl HierarchicalAllocator {
         for (_, agent) in self.agents.iter() {
             consumed.add(&reserved_below(role, agent.total()));
             for (client, held) in agent.held() {
-                if self.tree.who(*client).is_some_and(|who| top(&who.role) == role) {
+                if self.tree.who(*client).is_some_and(|who| top_level_role(&who.role) == role) {
                     consumed.add(&open(held));
                 }
             }

@@ -14,7 +14,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_types::{AgentId, DiskKind, IdMap, Resource, ResourceName, Resources, Scalar, Value};
+use mezzo_types::{
+    AgentId, DiskKind, IdMap, Resource, ResourceName, Resources, Scalar, Value, top_level_role,
+};
 use smallvec::SmallVec;
 
 use super::agents::{AgentNo, is_open};
@@ -351,7 +353,7 @@ impl Quotas {
         let mut consumed = Amounts::default();
         for Awaited { total, used } in self.awaited.values() {
             consumed.add(&reserved_below(role, total));
-            for (_, used) in used.iter().filter(|(holder, _)| top(holder) == role) {
+            for (_, used) in used.iter().filter(|(holder, _)| top_level_role(holder) == role) {
                 consumed.add(&open(used));
             }
         }
@@ -507,18 +509,15 @@ impl Quotas {
     }
 }
 
-/// Returns the top-level role of a role path.
-pub(super) fn top(role: &str) -> &str {
-    role.split('/').next().unwrap_or(role)
-}
-
 pub(super) fn open(resources: &Resources) -> Amounts {
     Amounts::of(resources, is_open)
 }
 
 /// Returns the amounts reserved for a top-level role and its descendants.
 pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
-    Amounts::of(total, |resource| reserved_for(resource).is_some_and(|other| top(other) == role))
+    Amounts::of(total, |resource| {
+        reserved_for(resource).is_some_and(|other| top_level_role(other) == role)
+    })
 }
 
 /// Returns the role whose quota the resource counts towards, or `None` if it is unreserved or revocable.

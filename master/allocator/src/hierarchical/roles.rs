@@ -20,14 +20,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use mezzo_types::{FrameworkId, IdMap, IdSource};
+use mezzo_types::{FrameworkId, IdMap, IdSource, top_level_role};
 use slab::Slab;
 
 use self::order::Rank;
 use self::siblings::Siblings;
 use super::amounts::{Amounts, Cluster, Weight};
 use super::preferences::Preferences;
-use super::quotas::{QuotaPriority, top};
+use super::quotas::QuotaPriority;
 use crate::Sorter;
 
 /// Index of a tree node. Indexes are reused.
@@ -185,7 +185,7 @@ impl RoleTree {
 
     /// Returns the node of the top-level role of `role`, such as `eng` for both `eng` and `eng/web`.
     pub(super) fn top(&self, role: &str) -> Option<NodeId> {
-        self.child(ROOT, top(role))
+        self.child(ROOT, top_level_role(role))
     }
 
     /// Returns the node of a top-level role, and keeps the node in the tree, even if it is empty, until `unpin` is

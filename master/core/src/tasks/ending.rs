@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::internal::v1::{AgentTask, Register};
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, FrameworkId, Now, Resources};
+use mezzo_types::{AgentId, FrameworkId, Now, Resources, top_level_role};
 use prost::Message;
 
 use crate::master::Master;
@@ -60,7 +60,7 @@ impl Master {
         let mut ending: BTreeMap<FrameworkId, Resources> = BTreeMap::new();
         let mut holders = BTreeSet::new();
         for (framework, resources) in tasks.chain(executors) {
-            let holder = (framework, top_level_role(&resources));
+            let holder = (framework, quota_role(&resources));
             if holders.len() == HOLDERS_MAX && !holders.contains(&holder) {
                 continue;
             }
@@ -83,7 +83,7 @@ fn resources_of(task: &AgentTask) -> Option<Vec<v1::Resource>> {
 
 /// Returns the top level of the resources' allocation role, which is the level that quotas apply to. Returns `*` if no
 /// resource has a role, as with frameworks that have a single role.
-fn top_level_role(resources: &[v1::Resource]) -> String {
+fn quota_role(resources: &[v1::Resource]) -> String {
     let role = reported_role(resources, &BTreeSet::new());
-    role.as_deref().and_then(|role| role.split('/').next()).unwrap_or("*").to_owned()
+    role.as_deref().map_or("*", top_level_role).to_owned()
 }

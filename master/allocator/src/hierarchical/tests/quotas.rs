@@ -276,8 +276,8 @@ proptest! {
             ms += 300;
             given.extend(allocator.allocate(at(ms)));
         }
-        let quota_of = |role: &str| quotas.get(super::super::quotas::top(role));
-        let has = |role: &str| consumed(super::super::quotas::top(role), &given, &agents);
+        let quota_of = |role: &str| quotas.get(mezzo_types::top_level_role(role));
+        let has = |role: &str| consumed(mezzo_types::top_level_role(role), &given, &agents);
         let unmet = |role: &str| {
             let guarantees = quota_of(role).map(|quota| quota.guarantees.get(&ResourceName::CPUS));
             (guarantees.unwrap_or_default().thousandths() - has(role)).max(0)
