@@ -66,7 +66,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut last_cells = Vec::new();
     for mut cells in std::iter::once(headings).chain(rows.iter().map(R::cells)) {
         last_cells.push(cells.pop().unwrap_or_default());
-        let aligned = cells.iter().map(|cell| truncated(&terminal::name(cell)));
+        let aligned = cells.iter().map(|cell| truncated(&terminal::name(cell), CELL_CHARS_MAX));
         table.add_row(aligned.chain([PLACEHOLDER.to_owned()]).collect::<Vec<_>>());
     }
     for column in table.column_iter_mut() {
@@ -81,9 +81,9 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     text
 }
 
-/// Truncates a cell to [`CELL_CHARS_MAX`] characters.
-fn truncated(cell: &str) -> String {
-    match cell.char_indices().nth(CELL_CHARS_MAX) {
+/// Replaces everything after the first `chars_max` characters of a cell with an ellipsis.
+pub(crate) fn truncated(cell: &str, chars_max: usize) -> String {
+    match cell.char_indices().nth(chars_max) {
         None => cell.to_owned(),
         Some((end, _)) => format!("{}…", &cell[..end]),
     }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::find::last_status_time;
 use crate::images::short_digest;
 use crate::list::amount;
-use crate::output::Row;
+use crate::output::{Row, truncated};
 use crate::quantity;
 use crate::waiting::Waiting;
 
@@ -183,11 +183,7 @@ impl TaskRow {
 fn shortened(message: &str) -> String {
     // Every launch failure has this prefix.
     let message = message.trim_start_matches("Failed to launch container: ");
-    let line = message.lines().next().unwrap_or_default();
-    match line.char_indices().nth(DETAILS_MAX) {
-        None => line.to_owned(),
-        Some((end, _)) => format!("{}…", &line[..end]),
-    }
+    truncated(message.lines().next().unwrap_or_default(), DETAILS_MAX)
 }
 
 /// Formats the result of a check, if the check has run.
