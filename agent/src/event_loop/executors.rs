@@ -1,17 +1,18 @@
 //! Connects executors to the event loop: a handle for the API, and the event loop's side of the event streams.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use mezzo_agent_core::{
     ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, REPLAYED_UPDATES_MAX,
     RequestId,
 };
+use mezzo_http_server::ClientSemaphores;
 use mezzo_proto::v1::executor::{Call, call};
 use mezzo_proto::{MAX_DECODED_BYTES, memory_of};
 use mezzo_types::{ContainerId, FrameworkId};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 
@@ -75,7 +76,7 @@ pub(crate) struct ExecutorHandle {
     next_stream: Arc<AtomicU64>,
     memory: WaitingMemory,
     /// The free queue slots of each framework that has made calls recently.
-    slots: Arc<Mutex<BTreeMap<FrameworkId, Arc<Semaphore>>>>,
+    slots: Arc<ClientSemaphores<FrameworkId>>,
 }
 
 impl ExecutorHandle {
@@ -84,7 +85,8 @@ impl ExecutorHandle {
         let (inbox, messages) = mpsc::channel(CALLS_MAX);
         let memory = WaitingMemory::new(CALL_BYTES_MAX, MAX_DECODED_BYTES);
         let next_stream = Arc::new(AtomicU64::new(1));
-        (ExecutorHandle { inbox, next_stream, memory, slots: Arc::default() }, messages)
+        let slots = Arc::new(ClientSemaphores::new(FRAMEWORK_SLOTS));
+        (ExecutorHandle { inbox, next_stream, memory, slots }, messages)
     }
 
     /// Carries out a call other than SUBSCRIBE.
@@ -126,23 +128,13 @@ impl ExecutorHandle {
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(Unavailable::Busy)?;
         let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
-        let slots = self.slots_of(framework).acquire_many_owned(count).await;
+        let slots = self.slots.of(framework).acquire_many_owned(count).await;
         let slots = slots.map_err(|_| Unavailable::ShuttingDown)?;
         let (answer, receiver) = oneshot::channel();
         let message =
             ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };
         self.inbox.send(message).await.map_err(|_| Unavailable::ShuttingDown)?;
         Ok(receiver)
-    }
-
-    fn slots_of(&self, framework: FrameworkId) -> Arc<Semaphore> {
-        let mut all = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        if !all.contains_key(&framework) {
-            // Drop unused semaphores before adding another.
-            all.retain(|_, slots| Arc::strong_count(slots) > 1);
-        }
-        let slots = all.entry(framework);
-        Arc::clone(slots.or_insert_with(|| Arc::new(Semaphore::new(FRAMEWORK_SLOTS))))
     }
 }
 

@@ -1,13 +1,14 @@
 //! CPU-intensive requests, such as large bodies and queries about the whole cluster. They must not block the
 //! runtime's threads, and one client must not starve other clients.
 
-use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 
 use mezzo_access::Authenticated;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
+
+use crate::client_semaphores::ClientSemaphores;
 
 /// Minimum size of a large body. Parsing this much takes about 10 ms.
 const LARGE_BODY: usize = 1024 * 1024;
@@ -21,8 +22,8 @@ tokio::task_local! {
 }
 
 /// Semaphores of the principals that have heavy work queued or running.
-static PRINCIPALS: LazyLock<Mutex<HashMap<Arc<str>, Arc<Semaphore>>>> =
-    LazyLock::new(Mutex::default);
+static PRINCIPALS: LazyLock<ClientSemaphores<Arc<str>>> =
+    LazyLock::new(|| ClientSemaphores::new(part_of_processors(4)));
 
 /// The state that limits the CPU-intensive work of one connection. All requests of the connection share it.
 #[derive(Debug, Clone)]
@@ -115,18 +116,10 @@ async fn wait_for_turn() -> Option<Turn> {
     // Acquiring cannot fail, because the semaphores are never closed.
     let of_connection = connection.turn.acquire_owned().await.ok();
     let of_principal = match connection.authenticated.principal() {
-        Some(principal) => places_of(principal).acquire_owned().await.ok(),
+        Some(principal) => PRINCIPALS.of(Arc::clone(principal)).acquire_owned().await.ok(),
         None => None,
     };
     Some(Turn { _of_connection: of_connection, _of_principal: of_principal })
-}
-
-fn places_of(principal: &Arc<str>) -> Arc<Semaphore> {
-    let mut principals = PRINCIPALS.lock().unwrap_or_else(PoisonError::into_inner);
-    // Drop unused semaphores.
-    principals.retain(|_, places| Arc::strong_count(places) > 1);
-    let places = principals.entry(Arc::clone(principal));
-    Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(part_of_processors(4)))))
 }
 
 /// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is the guard that

@@ -26,6 +26,7 @@
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread` | the memory limit for unread responses |
 //! | `response_slots` | the limit on concurrent responses per connection |
+//! | `client_semaphores` | limits on the concurrent requests of each client |
 //! | `heavy` | CPU-intensive requests |
 //! | `busy_connections` | fair scheduling of busy connections |
 //! | `leases` | responses made of shared chunks |
@@ -38,6 +39,7 @@ mod arrival;
 mod body;
 mod budget;
 mod busy_connections;
+mod client_semaphores;
 mod connection;
 mod connection_limiter;
 mod control_frames;
@@ -67,6 +69,7 @@ mod web_pages;
 pub use body::{BodyRefusal, Received, answer_body, read_body};
 pub use budget::{Budget, Busy, Charge};
 pub use busy_connections::Priority;
+pub use client_semaphores::ClientSemaphores;
 pub use connection_limiter::ConnectionLimiter;
 pub use heavy::{HeavyWork, for_same_connection};
 pub use leases::Leases;
