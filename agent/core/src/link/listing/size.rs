@@ -1,4 +1,5 @@
-//! [`Size`]: the quantities that the master limits in a registration. See `master/core/src/size.rs` and `docs/limits.md`.
+//! [`Size`]: the quantities that the master limits in a registration. See `master/core/src/size/registrations.rs`
+//! and `docs/limits.md`.
 
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
 use mezzo_proto::{decoded_size, v1};

@@ -1,0 +1,111 @@
+//! Limits on the entries of a scheduler call, and on the work of parsing its resources.
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::scheduler::Call;
+
+/// Maximum size of the data in a MESSAGE call. Such messages may fill half of an agent's queue, so one more must fit
+/// into the other half; otherwise the master would close the agent's connection.
+const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has
+/// answered all entries.
+const RECONCILED_MAX: usize = 100_000;
+
+/// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
+const OPERATIONS_MAX: usize = 10_000;
+
+/// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a
+/// list, which requires a scan of all ranges and set items that are already in the list. This constant is the maximum
+/// number of ranges and items scanned in total.
+const VALUES_MAX: usize = 1_000_000;
+
+/// Checks the number of entries in a scheduler call, and the size of a message for an executor.
+pub(crate) fn call(call: &Call) -> Result<(), String> {
+    let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
+    let launches = accepted.clone().filter_map(|operation| operation.launch.as_ref());
+    let launched = launches.map(|launch| launch.task_infos.len()).sum();
+    let groups = accepted.clone().filter_map(|operation| operation.launch_group.as_ref());
+    let grouped = groups.map(|group| group.task_group.tasks.len()).sum();
+    let tasks = call.reconcile.as_ref().map_or(0, |call| call.tasks.len());
+    let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
+    for (field, count, most) in [
+        ("accept.operations", accepted.count(), OPERATIONS_MAX),
+        ("accept.operations.launch.task_infos", launched, OPERATIONS_MAX),
+        ("accept.operations.launch_group.task_group.tasks", grouped, OPERATIONS_MAX),
+        ("reconcile.tasks", tasks, RECONCILED_MAX),
+        ("reconcile_operations.operations", operations, RECONCILED_MAX),
+    ] {
+        if count > most {
+            return Err(format!(
+                "{field} has {count} entries: it may have at most {most}; use several calls"
+            ));
+        }
+    }
+    let data = call.message.as_ref().map_or(0, |message| message.data.len());
+    if data > EXECUTOR_MESSAGE_BYTES_MAX {
+        return Err(format!(
+            "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
+        ));
+    }
+    values(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
+}
+
+/// Returns the resource lists of an operation, regardless of its type. Tasks and executors are not included.
+pub(crate) fn resource_lists(
+    operation: &v1::offer::Operation,
+) -> impl Iterator<Item = &[v1::Resource]> {
+    use std::slice::from_ref;
+    let lists = [
+        operation.reserve.as_ref().map(|reserve| &reserve.source[..]),
+        operation.reserve.as_ref().map(|reserve| &reserve.resources[..]),
+        operation.unreserve.as_ref().map(|unreserve| &unreserve.resources[..]),
+        operation.create.as_ref().map(|create| &create.volumes[..]),
+        operation.destroy.as_ref().map(|destroy| &destroy.volumes[..]),
+        operation.grow_volume.as_ref().map(|grow| from_ref(&grow.volume)),
+        operation.grow_volume.as_ref().map(|grow| from_ref(&grow.addition)),
+        operation.shrink_volume.as_ref().map(|shrink| from_ref(&shrink.volume)),
+    ];
+    lists.into_iter().flatten()
+}
+
+/// Returns the number of ranges and set items of a resource.
+pub(super) fn value_count(resource: &v1::Resource) -> usize {
+    resource.ranges.as_ref().map_or(0, |ranges| ranges.range.len())
+        + resource.set.as_ref().map_or(0, |set| set.item.len())
+}
+
+/// Returns the number of ranges and set items that parsing the list scans.
+fn parsing_steps(list: &[v1::Resource]) -> usize {
+    let counts = list.iter().map(value_count).filter(|count| *count > 0);
+    counts.clone().count() * counts.sum::<usize>()
+}
+
+/// Returns whether parsing the list stays within [`VALUES_MAX`].
+pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
+    parsing_steps(list) <= VALUES_MAX
+}
+
+/// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
+/// resource scans all earlier values of its list.
+pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
+    let mut visits = 0;
+    for operation in operations {
+        let group = operation.launch_group.iter();
+        let tasks = operation.launch.iter().flat_map(|launch| &launch.task_infos);
+        let tasks = tasks.chain(group.clone().flat_map(|group| &group.task_group.tasks));
+        let executors = tasks.clone().filter_map(|task| task.executor.as_ref());
+        let executors = executors.chain(group.map(|group| &group.executor));
+        let lists = resource_lists(operation)
+            .chain(tasks.map(|task| &task.resources[..]))
+            .chain(executors.map(|executor| &executor.resources[..]));
+        visits += lists.map(parsing_steps).sum::<usize>();
+    }
+    if visits <= VALUES_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "the resources of this call have too many ranges and set items: merging them would take \
+         {visits} steps, but the limit is {VALUES_MAX}; merge resources of the same name, or use \
+         several calls"
+    ))
+}
