@@ -28,7 +28,8 @@ use crate::link::dial::dial;
 use crate::link::local_masters::LocalMasters;
 
 /// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task and every
-/// operation sends an update at once, so the limit must exceed their number. Otherwise each new link would overflow again.
+/// operation sends an update at once, so the limit must exceed their number. Otherwise each new link would overflow
+/// again.
 const OUTGOING_MAX: usize = 65_536;
 /// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
@@ -428,8 +429,8 @@ async fn forward(
     let mut successor = std::pin::pin!(successor);
     loop {
         tokio::select! {
-            // Resolves when the event loop drops its handle. Cancel-safe, because the same future is polled again in each
-            // iteration.
+            // Resolves when the event loop drops its handle. Cancel-safe, because the same future is polled again in
+            // each iteration.
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
             message = stream.incoming.message() => match message {

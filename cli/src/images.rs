@@ -99,7 +99,7 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
     match answers.results.contains(&true) {
         true => Ok(()),
         false => Err(Failure::new(format!("no agent has the image {image:?}"))
-            .hint("`mezzo images` lists them")),
+            .hint("`mezzo images` lists the stored images")),
     }
 }
 
@@ -128,8 +128,8 @@ impl Agents<'_> {
             agents.retain(|agent| agent.agent_info.id.as_ref() == Some(&id));
         }
         if agents.is_empty() {
-            return Err(Failure::new("no such agent is connected to the master")
-                .hint("`mezzo agents` lists them"));
+            return Err(Failure::new("found no connected agent for this command")
+                .hint("`mezzo agents` lists the agents and their states"));
         }
         let one = async |agent: &get_agents::Agent| {
             let host = &agent.agent_info.hostname;
@@ -147,8 +147,10 @@ impl<T> Answers<T> {
     fn check(&self) -> Result<(), Failure> {
         match self.failed {
             0 => Ok(()),
-            1 => Err(Failure::new("the command failed on 1 agent")),
-            failed => Err(Failure::new(format!("the command failed on {failed} agents"))),
+            1 => Err(Failure::new("the command failed on 1 agent; see the error above")),
+            failed => Err(Failure::new(format!(
+                "the command failed on {failed} agents; see the errors above"
+            ))),
         }
     }
 }

@@ -327,7 +327,9 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let permits = permits.trim().parse().map_err(|_| malformed())?;
     let per = positive_duration(per)?;
     if permits == 0 {
-        return Err(format!("`{text}` would never remove an agent; N must be at least 1"));
+        return Err(format!(
+            "`{text}` would never remove an agent; the number before the slash must be at least 1"
+        ));
     }
     Ok(RateLimit { permits, per })
 }

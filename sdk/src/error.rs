@@ -60,7 +60,7 @@ pub enum ConnectError {
     /// The server's address is on this machine, but the program that listens there is not run by a trusted user. That
     /// program may be impersonating the server, so no credential was sent.
     #[error(
-        "did not send the credential to {address}, because the program there may not be the real {server}"
+        "did not send the credential to {address}, because the program there might not be the real {server}"
     )]
     Untrusted {
         /// The kind of server.

@@ -9,8 +9,8 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 /// Number of frameworks of one principal that can use all their permits at the same time.
 const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
 
-/// Permits for each framework, and for all frameworks of a principal together. A framework that uses up its permits does
-/// not delay other frameworks, and a principal cannot multiply its permits by registering many frameworks.
+/// Permits for each framework, and for all frameworks of a principal together. A framework that uses up its permits
+/// does not delay other frameworks, and a principal cannot multiply its permits by registering many frameworks.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
     frameworks: Semaphores,

@@ -32,8 +32,8 @@ pub enum SecretError {
     #[error("secret '{name}' is referenced, but this agent was started without --secrets")]
     NoStore { name: String },
     #[error(
-        "could not read secret '{name}' from the --secrets directory, under role '{role}' or \
-         under all/"
+        "could not read secret '{name}' from the agent's --secrets directory (the agent looks in the \
+         subdirectory for role '{role}' and in the subdirectory all/)"
     )]
     Read {
         name: String,

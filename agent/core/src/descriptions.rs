@@ -20,7 +20,8 @@ use crate::effect::Change;
 use crate::executors::ExecutorKey;
 use crate::tasks::TaskKey;
 
-/// Maximum size of a description inside a task or executor record. Ordinary descriptions fit, and so need no second record.
+/// Maximum size of a description inside a task or executor record. Ordinary descriptions fit, and so need no second
+/// record.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// The framework, task or executor that a [`DescriptionRecord`] describes.
@@ -80,8 +81,8 @@ struct StoredTask {
 }
 
 impl Descriptions {
-    /// Replaces the summaries in `tasks` and `executors` with the full descriptions. A record whose description is lost stays
-    /// `summarized`. Adds the deletions of unusable descriptions to `changes`.
+    /// Replaces the summaries in `tasks` and `executors` with the full descriptions. A record whose description is lost
+    /// stays `summarized`. Adds the deletions of unusable descriptions to `changes`.
     pub(crate) fn recover(
         records: Vec<DescriptionRecord>,
         tasks: &mut [TaskRecord],

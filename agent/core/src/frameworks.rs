@@ -23,15 +23,16 @@ impl Core {
         {
             return;
         }
-        // Use a separate record even for a small `FrameworkInfo`. Recovery prefers that record to the copies in the task
-        // records, so those need no rewriting: a framework can have thousands, and can update itself arbitrarily often.
+        // Use a separate record even for a small `FrameworkInfo`. Recovery prefers that record to the copies in the
+        // task records, so those need no rewriting: a framework can have thousands, and can update itself arbitrarily
+        // often.
         let mut changes = Vec::new();
         self.descriptions.store_framework_separately(&id, &info, &mut changes);
         self.output.persist(changes);
     }
 
-    /// Ends every task of a removed framework and discards its updates. The master offers the resources again when all these
-    /// tasks have ended.
+    /// Ends every task of a removed framework and discards its updates. The master offers the resources again when all
+    /// these tasks have ended.
     pub(crate) fn shut_down_framework(&mut self, now: Now, id: &FrameworkId) {
         if !self.frameworks.contains(id) {
             return self.send_framework_ended(id);

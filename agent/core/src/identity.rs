@@ -113,8 +113,8 @@ impl Identity {
         }
     }
 
-    /// Records the position (term and sequence number) of a launch or an operation. Returns `false` if the position is not
-    /// newer than the last position, which means that the message is a duplicate.
+    /// Records the position (term and sequence number) of a launch or an operation. Returns `false` if the position is
+    /// not newer than the last position, which means that the message is a duplicate.
     pub(crate) fn advance(&mut self, position: LaunchPosition) -> bool {
         let is_new = launch_order(position) > launch_order(self.last_launch);
         if is_new {

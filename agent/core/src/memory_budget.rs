@@ -57,9 +57,9 @@ impl<K: Ord + Clone> MemoryBudget<K> {
     }
 }
 
-/// A [`MemoryBudget`] for frameworks. Once the budget is used up, a framework also gets memory while its principal has less
-/// than an equal share of all principals. Otherwise a principal with hundreds of frameworks could shrink the share of every
-/// other framework to almost nothing.
+/// A [`MemoryBudget`] for frameworks. Once the budget is used up, a framework also gets memory while its principal
+/// holds less than an equal share (the budget divided among the principals). Otherwise a principal with hundreds of
+/// frameworks could shrink the share of every other framework to almost nothing.
 #[derive(Debug)]
 pub struct FrameworkBudget {
     frameworks: MemoryBudget<FrameworkId>,

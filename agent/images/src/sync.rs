@@ -19,8 +19,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the future
-/// therefore does not free the permit while a thread still works for that future.
+/// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the
+/// future therefore does not free the permit while a thread still works for that future.
 pub(crate) fn with_permit<F: Future>(
     permit: OwnedSemaphorePermit,
     future: F,

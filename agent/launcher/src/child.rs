@@ -192,7 +192,8 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         join(&plan.cgroup_procs)?;
         // If the pid is reused while its directory is read, `fork_beside` fails, because the process has ended.
         let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
-        // Use the container's score. Otherwise a task could move its memory into a check to evade the OOM killer.
+        // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
+        // killer.
         set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
         let merged;
         let environment = if plan.inherits_environment {

@@ -58,8 +58,8 @@ impl ConfinementPlan {
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
             return Err(format!(
-                "the volume {volume:?} cannot be made visible: it is not below any directory that \
-                 is hidden from the container"
+                "invalid launch request: the volume {volume:?} is listed as an exception to the directories \
+                 that are hidden from the container, but is not below any of these directories"
             ));
         }
         Ok(Self {

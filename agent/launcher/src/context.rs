@@ -1,7 +1,7 @@
 //! The context of a container's command: its user, capabilities, system call filter and environment.
 //!
-//! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it from
-//! the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
+//! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it
+//! from the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
 //! container's processes, because a task may change them. It cannot be kept in a file, because it may contain secrets.
 
 use mezzo_agent_container::ResourceLimit;

@@ -49,7 +49,7 @@ pub enum ServeError {
     Listen { path: PathBuf, source: io::Error },
     #[error("could not open the launcher's log file {path:?}")]
     Log { path: PathBuf, source: io::Error },
-    #[error("could not move the launcher into the cgroup of {path:?}")]
+    #[error("could not move the launcher into its cgroup by writing to {path:?}")]
     Cgroup { path: PathBuf, source: io::Error },
     #[error("could not copy mezzo-init into a memfd")]
     Init(#[source] io::Error),

@@ -1,7 +1,7 @@
 //! Builds the root file system of a container with an image.
 //!
-//! The container starts with nothing of the host, and gets only what this module and its volumes add. Containers without
-//! an image work the other way round; see `confinement`.
+//! The container starts with nothing of the host, and gets only what this module and its volumes add. Containers
+//! without an image work the other way round; see `confinement`.
 
 use std::ffi::CString;
 use std::io;
@@ -102,9 +102,9 @@ impl<'a> NewRoot<'a> {
     }
 }
 
-/// Checks that this process may search the working directory and each directory above it, up to the image's own files.
-/// Call it as the container's user. Root has entered the working directory, possibly through a directory of a volume
-/// that is closed to the user.
+/// Checks that this process may search the working directory and each directory above it, up to the first directory on
+/// the image's file system. Call it as the container's user. Root has entered the working directory, possibly through a
+/// directory of a volume that is closed to the user.
 ///
 /// The check goes upwards, because the task controls the links in the original path. It ends with `ENAMETOOLONG` if a
 /// volume covers the root of the image.

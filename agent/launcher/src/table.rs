@@ -102,8 +102,9 @@ impl Table {
 
     fn remember(&mut self, mut context: CommandContext) -> Option<CommandContext> {
         if self.contexts + context.size() > MAX_CONTEXTS {
-            // Keep the restrictions, so that large containers cannot weaken the checks of other containers. The filter
-            // does not count here, because the operator provides all filters.
+            // Drop only the environment and keep the restrictions, so that containers with large environments cannot
+            // weaken the isolation of other containers' checks. The seccomp filter does not count towards the size
+            // here, because the operator provides all filters.
             context.environment = Vec::new();
             if context.size() - context.system_calls.len() > MAX_SMALL_CONTEXT {
                 return None;

@@ -52,7 +52,7 @@ impl Bounds {
     }
 
     fn keep(&self) -> io::Result<()> {
-        // The filter keeps the containers from leaving the launcher's keyring themselves.
+        // Leave the launcher's session keyring now: once the seccomp filter is installed, the containers cannot do so.
         join_new_session_keyring()?;
         bound_capabilities(self.capabilities)?;
         filter_system_calls(&self.system_calls)

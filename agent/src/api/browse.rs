@@ -393,7 +393,7 @@ mod tests {
         }
     }
 
-    /// The attack: a huge agent id in a real path, which the agent ignores but repeats for every entry.
+    /// The attack: a sandbox path contains a huge agent id, which the agent ignores but repeats in every listed entry.
     #[tokio::test]
     async fn list_rejects_long_path() {
         let (work, files) = sandbox();

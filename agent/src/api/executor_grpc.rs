@@ -117,7 +117,7 @@ impl Api {
 
 /// Decodes a request. Large requests are decoded on blocking threads, a few at a time, like HTTP bodies.
 async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
-    // The charge is empty, because the stream keeps its last message charged.
+    // Reserve no memory here: the stream already holds the reservation for its last message.
     let received = Received { bytes, charge: Arc::default() };
     received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
 }
@@ -149,7 +149,7 @@ async fn read_calls(
             api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
-        // An executor that reads no results waits here for as long as it likes, so it must hold no memory of the budget.
+        // Return the call's memory to the budget first: `send` waits indefinitely if the executor reads no results.
         calls.release();
         if results.send(CallResult { seq, code, message }).await.is_err() {
             return;

@@ -177,8 +177,8 @@ impl Files {
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access the run that was found. The caller is
-    /// also checked if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
+    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access the run that was found. The
+    /// caller is also checked if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
     pub(super) fn find_authorized_run(
         &self,
         caller: &Caller,

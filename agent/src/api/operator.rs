@@ -59,8 +59,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
 }
 
-/// Carries out a call, and passes the response to `write`. If the response grows with the number of tasks or operations,
-/// the call and `write` run on a blocking thread, with limited concurrency.
+/// Carries out a call, and passes the response to `write`. If the response grows with the number of tasks or
+/// operations, the call and `write` run on a blocking thread, with limited concurrency.
 pub(super) async fn invoke<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
@@ -102,7 +102,8 @@ fn response_type(kind: Type) -> Option<i32> {
     response::Type::from_str_name(kind.as_str_name()).map(|kind| kind as i32)
 }
 
-/// Carries out a call that does not copy the lists of the view.
+/// Carries out a call other than the calls that list tasks, executors, frameworks or operations, which [`invoke`]
+/// handles itself.
 async fn invoke_other(
     context: &Context,
     caller: &Caller,

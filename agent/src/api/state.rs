@@ -43,8 +43,8 @@ struct Executors<'a> {
     completed: Vec<(&'a Executor, Tasks<'a>)>,
 }
 
-/// Groups the executors and their tasks by framework id. If an executor id was reused, only its first entry gets the tasks.
-/// Otherwise a thousand runs would each repeat the tasks of all thousand runs.
+/// Groups the executors and their tasks by framework id. If an executor id was reused, only its first entry gets the
+/// tasks. Otherwise a thousand runs would each repeat the tasks of all thousand runs.
 fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
     fn key(task: &v1::Task) -> (&str, &str) {
         let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());

@@ -26,15 +26,17 @@ const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
-/// Number of slots that one framework has in that queue. A call takes one slot, and each update in a SUBSCRIBE takes
-/// another. The framework's further calls wait outside the queue, so the calls of other frameworks can pass them.
+/// Number of slots that one framework has in the queue of executor calls. A call takes one slot, and each update in a
+/// SUBSCRIBE takes another. The framework's further calls wait outside the queue, so the calls of other frameworks can
+/// pass them.
 const FRAMEWORK_SLOTS: usize = 64;
-/// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the largest call.
+/// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the
+/// largest call.
 const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
 /// Estimated memory of the records and events that a call, or an update in a SUBSCRIBE, can cause.
 const EFFECT_BYTES: usize = 128 << 10;
-/// Maximum memory of the unanswered calls that the event loop has taken, with their effects. On a full or slow disk these
-/// effects wait in memory, even if the callers disconnect.
+/// Maximum memory of the unanswered calls that the event loop has taken, with their effects. On a full or slow disk
+/// these effects wait in memory, even if the callers disconnect.
 const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;

@@ -85,7 +85,7 @@ impl Poller {
         }
         if let (Some(only), 0) = (only, seen.agents) {
             return Err(Failure::new(format!("no agent {only:?} is connected to the master"))
-                .hint("`mezzo agents` lists them"));
+                .hint("`mezzo agents` lists the agents and their states"));
         }
         // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent
         // rejects all callers until it has registered.

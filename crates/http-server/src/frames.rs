@@ -212,7 +212,7 @@ where
             this.last.get_or_insert(frame);
         }
         let Some(last) = this.last.take() else { return Poll::Ready(None) };
-        // Take back the message's memory, which other requests could reclaim during the wait.
+        // The body has ended, so stop other requests from reclaiming the message's memory.
         Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
     }
 

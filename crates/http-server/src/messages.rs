@@ -1,7 +1,8 @@
 //! Reads the messages of a long-lived gRPC stream.
 //!
-//! tonic keeps a buffer of the size of a stream's largest message until the stream ends, and no memory limit counts that buffer.
-//! A few hundred silent streams could therefore hold gigabytes. [`Messages`] allocates each message separately.
+//! tonic keeps a buffer of the size of a stream's largest message until the stream ends, and no memory limit counts
+//! that buffer. A few hundred silent streams could therefore hold gigabytes. [`Messages`] allocates each message
+//! separately.
 
 use std::mem::take;
 use std::sync::{Arc, Mutex};
@@ -23,7 +24,8 @@ pub const SMALL_MESSAGE_BYTES: usize = 4096;
 #[derive(Clone)]
 struct Detached(Arc<Mutex<Body>>);
 
-/// Middleware that hides the bodies of gRPC methods named `Connect` from tonic. Their handlers read them with [`Messages`].
+/// Middleware that hides the bodies of gRPC methods named `Connect` from tonic. Their handlers read them with
+/// [`Messages`].
 pub async fn detach_messages(mut request: Request) -> Request {
     if request.uri().path().ends_with("/Connect") {
         let body = take(request.body_mut());

@@ -1,7 +1,7 @@
 //! Writes the messages of a long-lived gRPC stream.
 //!
-//! tonic keeps a buffer of the size of the largest message that a stream has sent, until the stream ends. No memory limit
-//! counts that buffer. [`send_messages`] allocates each batch of messages separately.
+//! tonic keeps a buffer of the size of the largest message that a stream has sent, until the stream ends. No memory
+//! limit counts that buffer. [`send_messages`] allocates each batch of messages separately.
 
 use std::convert::Infallible;
 use std::mem::take;
@@ -28,7 +28,8 @@ const BATCH_BYTES: usize = 32 * 1024;
 #[derive(Clone)]
 struct Attached(Arc<Mutex<Body>>);
 
-/// Returns the response of a gRPC method that sends `messages`. The router must have the middleware [`attach_messages`].
+/// Returns the response of a gRPC method that sends `messages`. The router must have the middleware
+/// [`attach_messages`].
 pub fn send_messages<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> tonic::Response<BoxStream<'static, Result<M, Status>>> {
@@ -49,7 +50,7 @@ pub async fn attach_messages(mut response: Response) -> Response {
 struct Outgoing<M: 'static> {
     /// `None` after the last message.
     messages: Option<BoxStream<'static, Result<M, Status>>>,
-    /// The final status, from the last message until the trailers are sent.
+    /// The final gRPC status. It is set after the last message, and taken when the trailers are sent.
     status: Option<Status>,
 }
 

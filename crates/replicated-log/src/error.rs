@@ -13,8 +13,8 @@ pub enum StartError {
     NodeIdZero,
 
     #[error(
-        "the replicated log on disk belongs to the group of nodes {voters:?}, not to node \
-         {node_id} alone; start the log with its original node id"
+        "the replicated log on disk belongs to the group of nodes {voters:?}, not to node {node_id} alone; \
+         start this node with its original node id and initial members"
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 

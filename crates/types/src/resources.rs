@@ -53,7 +53,8 @@ impl Resources {
         Resources(None)
     }
 
-    /// Sums a long list of resources in O(n log n). Inserting them in another order would take quadratic time.
+    /// Sums a long list of resources in O(n log n). Inserting the resources without sorting them first would take
+    /// quadratic time.
     pub fn from_unsorted<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Resources {
         let mut sorted = Vec::from_iter(resources);
         sorted.sort_by(|left, right| left.order(right));

@@ -68,7 +68,8 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        // The audit log keeps only the beginning, and JSON can be six times as large as the id.
+        // Truncate the id before encoding it: the audit log keeps only its beginning, and JSON escapes can make it six
+        // times as long.
         let logged = v1::TaskId { value: task.value.chars().take(1000).collect() };
         let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&logged)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);

@@ -75,7 +75,8 @@ async fn subscribe(
     encoding: Encoding,
 ) -> Result<Response, Response> {
     let (watch, mut first) = begin(context, caller.clone(), encoding).await?;
-    // A caller with restricted permissions gets its own copy of the state, which stays in memory until it has been read.
+    // A caller with restricted permissions gets its own copy of the state, which stays in memory until it has been
+    // read.
     let own = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
     let first_memory = AnswerMemory::count(extensions, own);
     let heartbeat = heartbeat(encoding);
@@ -94,7 +95,7 @@ struct Events {
     watch: Watch,
     pieces: std::vec::IntoIter<Bytes>,
     heartbeat: Bytes,
-    /// Counts the record SUBSCRIBED towards the memory of the connection, until its last chunk has been sent.
+    /// Counts the SUBSCRIBED event towards the memory of the connection, until its last chunk has been sent.
     first_memory: Option<Counted>,
 }
 

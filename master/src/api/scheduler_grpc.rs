@@ -133,7 +133,8 @@ async fn read_calls(
     let (pending, queued) = mpsc::channel::<Pending>(CALLS_MAX);
     tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, Pending::finish));
     loop {
-        // Wait for a client with too many unread results here, where the stream holds no memory of the budget.
+        // Return the last call's memory to the budget, and only then wait for a client that has too many unread
+        // results.
         calls.release();
         let Ok(slot) = results.clone().reserve_owned().await else { return };
         // Both arms are cancel-safe: a partly read message stays in `calls`.

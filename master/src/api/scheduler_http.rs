@@ -184,8 +184,9 @@ fn decode(
     Ok(decoded)
 }
 
-/// Decodes a call, and returns it with the original bytes of its tasks. Both are copies: a slice of `bytes`, such as the
-/// `data` of an executor, would keep the whole request in memory for as long as the master stores or queues the slice.
+/// Decodes a call, and returns it with the original bytes of its tasks. Both are copies: a slice of `bytes`, such as
+/// the `data` of an executor, would keep the whole request in memory for as long as the master stores or queues the
+/// slice.
 pub(super) fn decode_protobuf(bytes: &Bytes) -> Result<(Call, Vec<Bytes>), DecodeError> {
     let call = Call::decode(&bytes[..])?;
     let tasks = mezzo_proto::raw::task_infos(bytes)?;

@@ -15,7 +15,8 @@ use prost::Message as _;
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, Audited>,
-    /// Streams in `subscribing` that have closed. The effects of the current round still show their outcome.
+    /// Streams in `subscribing` that have closed. Their records stay until `settled`, because the core's pending
+    /// effects may still show whether the SUBSCRIBE succeeded.
     closed: Vec<StreamId>,
 }
 

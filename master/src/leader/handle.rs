@@ -124,8 +124,8 @@ impl Handle {
         (Self { calls, agents, agent_memory, in_turn, next_id, names, charge: None }, inbox)
     }
 
-    /// Returns a handle for one call, whose memory `charge` reserves. The reservation lasts until the handle is dropped and
-    /// the leader loop has handled the call.
+    /// Returns a handle for one call, whose memory `charge` reserves. The reservation lasts until the handle is dropped
+    /// and the leader loop has handled the call.
     pub(crate) fn charged(&self, charge: Charge) -> Self {
         Self { charge: Some(Arc::new(charge)), ..self.clone() }
     }

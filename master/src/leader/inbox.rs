@@ -126,7 +126,8 @@ impl Inbox {
         Some(message)
     }
 
-    /// Queues a message, or refuses it if its caller has too many waiting calls. Never refuses while the queue is empty.
+    /// Queues a message, or refuses it if its caller has too many waiting calls. Never refuses while the queue is
+    /// empty.
     fn file(&mut self, message: Message) {
         let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
         if bytes > 0 {

@@ -34,7 +34,7 @@ const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Error for a command that is too large for the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the request needs a record of {bytes} bytes, but the replicated log allows at most \
+    "the request is too large: it needs a record of {bytes} bytes, but the replicated log allows at most \
      {COMMAND_BYTES_MAX}"
 )]
 pub(crate) struct TooLarge {

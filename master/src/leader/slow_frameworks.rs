@@ -58,8 +58,8 @@ fn fit(event: &mut Event) -> Option<usize> {
     event.message.is_none().then(|| event.encoded_len())
 }
 
-/// Estimates the memory of a queued event whose encoding has `encoded` bytes. The lists in an executor's status can take
-/// sixty times as much memory as their encoding.
+/// Estimates the memory of a queued event whose encoding has `encoded` bytes. The lists in an executor's status can
+/// take sixty times as much memory as their encoding.
 fn queued_bytes(event: &Event, encoded: usize) -> usize {
     let status = event.update.as_ref().map_or(0, |update| status_bytes(&update.status));
     size_of::<Event>() + encoded.max(status)

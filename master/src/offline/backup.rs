@@ -52,7 +52,8 @@ pub enum BackupFileError {
     #[error("{path} is not a backup; use a file written by `mezzo log backup`")]
     NoBackup { path: PathBuf },
     #[error(
-        "{path} has format {found}, written by a newer Mezzo; this one reads formats up to {FORMAT}: use the newer binary"
+        "{path} has format {found}, written by a newer Mezzo; this version reads formats up to {FORMAT}: use \
+         the newer binary"
     )]
     Newer { path: PathBuf, found: u32 },
     #[error("{path} is damaged: {what}; use another backup")]

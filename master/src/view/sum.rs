@@ -16,8 +16,8 @@ pub(super) struct Sum {
     others: BTreeMap<Vec<u8>, (Resource, u32)>,
 }
 
-/// Returns whether a resource belongs in `Sum::amounts`. That list must stay short, because each change takes linear time.
-/// Dynamic reservations are excluded: a framework can have hundreds of different ones on each agent.
+/// Returns whether a resource belongs in `Sum::amounts`. That list must stay short, because each change takes linear
+/// time. Dynamic reservations are excluded: a framework can have hundreds of different reservations on each agent.
 fn is_amount(resource: &Resource) -> bool {
     matches!(resource.value, Value::Scalar(_))
         && resource.disk.is_none()

@@ -37,8 +37,8 @@ const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
 /// cluster.
 const KEPT_BATCHES: usize = 1024;
-/// A subscriber takes no further batch at once after this many bytes. The events that it has taken stay in memory until
-/// its client reads them, even if the shared buffer has dropped them. A subscriber takes whole batches, so a batch also
+/// Number of bytes after which a subscriber stops taking batches of events in one read of the shared buffer. The events
+/// that it has taken stay in memory until its client reads them, even if the shared buffer has dropped them. A subscriber takes whole batches, so a batch also
 /// ends after this many bytes.
 const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.

@@ -38,7 +38,8 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
     );
 }
 
-/// Regression test: `/proc` was mounted over the closed directory, so the check of the working directory skipped it.
+/// Regression test: `/proc` was mounted over a volume that the user may not enter, so the check of the working
+/// directory skipped that volume.
 #[test]
 fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");

@@ -126,8 +126,8 @@ impl Accounts {
                 } else {
                     tracing::warn!(
                         containers = there.len(),
-                        "eBPF is off, but the programs of the agent's previous run stay attached, \
-                         because containers are still running"
+                        "eBPF is off, but the eBPF programs of the agent's previous run stay attached, so \
+                         that the running containers keep their restrictions"
                     );
                 }
                 return;

@@ -23,8 +23,8 @@ use super::{
 const KILL_ROUNDS: usize = 64;
 /// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
-/// Number of processes that are killed per listing of a cgroup. Each takes a descriptor meanwhile. A listing for each
-/// process would take minutes for a container with thousands of processes.
+/// Number of processes that are killed per listing of a cgroup. Each process of a batch needs an open pidfd. Listing
+/// the cgroup again for each process would take minutes for a container with thousands of processes.
 const KILL_BATCH: usize = 128;
 /// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
@@ -124,7 +124,8 @@ impl ContainerCgroup {
         usage::shared_memory(&cgroup_dir.dir, cgroup_dir.version)
     }
 
-    /// Returns the bytes of shared memory that all containers of the agent have allocated, including removed containers.
+    /// Returns the bytes of shared memory that all containers of the agent have allocated, including removed
+    /// containers.
     pub fn shared_memory_of_all(&self) -> Result<u64, CgroupError> {
         let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
         usage::shared_memory(dir.parent().unwrap_or(dir), *version)
@@ -273,8 +274,8 @@ impl ContainerCgroup {
         self.kill_listed(&self.pids()?)
     }
 
-    /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2 misses a process that has
-    /// left the v2 cgroup or has not finished joining all hierarchies.
+    /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2 misses a process that
+    /// has left the v2 cgroup or has not finished joining all hierarchies.
     fn kill_strays(&self) -> Result<(), CgroupError> {
         let mut pids = self.v1_pids()?;
         pids.sort_unstable();

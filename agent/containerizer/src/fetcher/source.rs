@@ -111,7 +111,8 @@ impl Checksum {
 /// Number of characters of a URI that a message shows.
 const SHOWN_CHARS_MAX: usize = 300;
 
-/// Returns the start of the URI for messages and logs. Omits the user name, the password and the query, which may hold a signature.
+/// Returns the start of the URI for messages and logs. Omits the user name, the password and the query, which may hold
+/// a signature.
 pub(super) fn redacted(uri: &str) -> String {
     let shown = match uri.split_once("://") {
         None => uri.to_owned(),

@@ -58,8 +58,8 @@ impl<R: Read> Read for Limited<R> {
 }
 
 impl<R: Read + Seek> Seek for Limited<R> {
-    /// Uses up the limit if the new position holds an end record that announces too much. The zip crate seeks to that
-    /// record, and allocates memory for the announced sizes before it reads any entry.
+    /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list above `bytes_max`.
+    /// The zip crate seeks to that record, and allocates memory for the announced sizes before it reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         let offset = self.input.seek(position)?;
         if self.left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
@@ -110,7 +110,8 @@ mod tests {
         assert!(refused.to_string().contains("more than 16 MiB"), "{refused}");
     }
 
-    /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB of the agent's memory.
+    /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB of the agent's
+    /// memory.
     #[test]
     fn refuses_an_archive_that_announces_a_long_list() {
         let entries = 50_000_u64;

@@ -53,8 +53,8 @@ pub(crate) enum EnvironmentError {
     )]
     LongEnvironment { bytes: usize, limit: usize, name: String, longest: usize },
     #[error(
-        "the secret in environment variable '{name}' exceeds the total limit of {SECRET_BYTES_MAX} bytes; use fewer or \
-         smaller secrets"
+        "the secret in environment variable '{name}' exceeds the total limit of {SECRET_BYTES_MAX} bytes for \
+         all secrets in the environment; use fewer or smaller secrets"
     )]
     LongSecrets { name: String },
 }

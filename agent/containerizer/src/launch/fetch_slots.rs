@@ -19,7 +19,8 @@ use tokio::sync::oneshot;
 const SHARED_SLOTS: usize = 8;
 /// A framework without a download slot gets its first slot while fewer than this many slots are in use.
 const FRAMEWORK_SLOTS: usize = 64;
-/// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other principals.
+/// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other
+/// principals.
 const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
 /// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
 const SLOTS: usize = 128;

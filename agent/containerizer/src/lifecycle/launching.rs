@@ -10,8 +10,8 @@ use super::{ContainerTask, Message, State, Update};
 use crate::Process;
 use crate::launch::{Cancellation, LaunchError, launch};
 
-/// Maximum number of characters of the message of a failed launch. A message may quote a name of megabytes from the task
-/// or from an archive, and the agent logs the message.
+/// Maximum number of characters of the message of a failed launch. A message may quote a name of megabytes from the
+/// task or from an archive, and the agent logs the message.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
 impl ContainerTask {

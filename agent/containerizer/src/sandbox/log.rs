@@ -57,8 +57,8 @@ pub struct LogLimits {
     pub pieces: u32,
 }
 
-/// The method by which rotation removes bytes from the start of a file: collapsing the range if the file system supports
-/// that, or else punching a hole; see fallocate(2).
+/// The method by which rotation removes bytes from the start of a file: collapsing the range if the file system
+/// supports that, or else punching a hole; see fallocate(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
     pub(crate) collapse: bool,

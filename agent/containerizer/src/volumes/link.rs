@@ -120,7 +120,8 @@ pub(crate) fn link(
 pub(super) fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
-    // Keep the owner if the task runs as root, which has access anyway, or if another user already owns the shared volume.
+    // Keep the owner if the task runs as root, which has access anyway, or if another user already owns the shared
+    // volume.
     let taken = shared && directory.metadata()?.uid() != 0;
     if owner.uid == 0 || taken {
         return Ok(());

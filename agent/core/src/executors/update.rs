@@ -1,4 +1,5 @@
-//! Status updates from executors. The agent checkpoints an update, then acknowledges it to the executor and forwards it.
+//! Status updates from executors. The agent checkpoints an update, then acknowledges it to the executor and forwards
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,9 @@ use crate::core::Core;
 use crate::tasks::{KillCause, Task, TaskKey};
 use crate::updates::limit_nesting;
 
-/// Maximum number of updates that one SUBSCRIBE gets acknowledged. Each update can cost an event and a task record, which are
-/// a thousand times larger than the update. The acknowledgements must also fit into the executor's event queue.
+/// Maximum number of updates that the agent acknowledges for one SUBSCRIBE. Each update can cost an event and a task
+/// record, which are a thousand times larger than the update. The acknowledgements must also fit into the executor's
+/// event queue.
 pub const REPLAYED_UPDATES_MAX: usize = 1000;
 
 impl Core {

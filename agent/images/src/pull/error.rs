@@ -46,8 +46,8 @@ pub enum PullError {
     DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
 
     #[error(
-        "the configurations and user lists of the images that this principal uses on the agent exceed {} MiB; use fewer \
-         different images at a time",
+        "the images that the framework's principal uses on this agent need more than {} MiB of the agent's \
+         memory for their configurations, users and groups; use fewer different images at a time",
         limit_bytes >> 20
     )]
     TooManyImages { limit_bytes: usize },

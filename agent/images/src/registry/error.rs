@@ -65,8 +65,8 @@ pub enum RegistryFault {
     PlainTokenService { service: String },
 
     #[error(
-        "has no host with the capability (pull or resolve) for this request; correct the agent's \
-         hosts.toml"
+        "has no host that may serve this request; add 'pull' and 'resolve' to the capabilities of a host in \
+         the agent's hosts.toml"
     )]
     NoCapableHost,
 

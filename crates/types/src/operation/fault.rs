@@ -117,7 +117,7 @@ pub enum ConversionError {
     #[error("it needs {wanted}, but only {left} is available")]
     Missing { wanted: Resources, left: Resources },
     #[error(
-        "{volume} is in use elsewhere: a shared volume can be destroyed only when it is unused"
+        "{volume} is in use elsewhere: a shared volume can be destroyed only when no task or other offer holds it"
     )]
     OtherCopies { volume: Resources },
 }

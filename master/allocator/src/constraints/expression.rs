@@ -87,8 +87,8 @@ impl Expression {
     }
 }
 
-/// Estimates, without parsing, the work of expanding the Unicode classes of an expression. The estimate may be too high.
-/// The limits on the compiled size do not bound this work, because they apply after parsing.
+/// Estimates, without parsing, the work of expanding the Unicode classes of an expression. The estimate may be too
+/// high. The limits on the compiled size do not bound this work, because they apply after parsing.
 fn unicode_work(text: &str) -> usize {
     if text.is_ascii() && !may_set_flag(text, 'u') {
         return 0;

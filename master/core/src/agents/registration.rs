@@ -247,8 +247,8 @@ impl Master {
     }
 
     /// Adds the frameworks that run work on the agent but are unknown to the master, for example because the registry
-    /// was lost. They start disconnected. A framework with an invalid id or role is ignored: it could not subscribe, and
-    /// every later leader would load it from the registry.
+    /// was lost. They start disconnected. A framework with an invalid id or role is ignored: it could not subscribe,
+    /// and every later leader would load it from the registry.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let floor = self.config.agent_reregister_timeout;
         let mut position = Position(0);

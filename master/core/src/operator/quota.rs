@@ -26,7 +26,8 @@ const QUOTAS_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of different resources in the guarantees of all quotas. The allocator sums them in a sorted list.
 const GUARANTEED_NAMES_MAX: usize = 1000;
 
-/// Maximum number of resources, tasks, frameworks and offers that one UPDATE_QUOTA scans. Each role scans all of them.
+/// Maximum number of resources, tasks, frameworks and offers that one UPDATE_QUOTA scans. The master repeats the whole
+/// scan for each role in the call.
 const WORK_MAX: usize = 5_000_000;
 
 /// Quotas by role. Roles without a quota have no entry.

@@ -3,8 +3,8 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 
-/// Maximum size of the data in a MESSAGE call. Such messages may fill half of an agent's queue, so one more must fit
-/// into the other half; otherwise the master would close the agent's connection.
+/// Maximum size of the data in a MESSAGE call. The master queues such messages until an agent's queue is half full, so
+/// the last message must fit into the other half; otherwise the master would close the agent's connection.
 const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has

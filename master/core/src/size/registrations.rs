@@ -27,8 +27,8 @@ pub(crate) const USED_RANGES_MAX: usize = 5000;
 /// Maximum memory of the decoded tasks in one message of an agent. Agents keep their lists below half of this limit.
 const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
 
-/// Maximum number of tasks and executors in one registration. Agents hold at most 16,000; agents of earlier releases had
-/// no limit.
+/// Maximum number of tasks and executors in one registration. Agents hold at most 16,000; agents of earlier releases
+/// had no limit.
 const REPORTED_MAX: usize = 50_000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -45,8 +45,8 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
 }
 
-/// Checks the memory that an agent's task lists take when they are decoded, and removes the tasks that cannot be measured.
-/// The tasks arrive as bytes, so the limit for decoding the message does not cover them.
+/// Checks the memory that an agent's task lists take when they are decoded, and removes the tasks that cannot be
+/// measured. The tasks arrive as bytes, so the limit for decoding the message does not cover them.
 pub(crate) fn reported_tasks<'a>(
     lists: impl IntoIterator<Item = &'a mut Vec<AgentTask>>,
 ) -> Result<(), String> {

@@ -13,8 +13,8 @@ use prost::Message;
 use crate::master::Master;
 use crate::tasks::{reported_resources, reported_role};
 
-/// Maximum number of pairs of a removed framework and a role whose resources the master counts for a registering agent.
-/// No memory budget covers these resources.
+/// Maximum number of (removed framework, role) pairs whose resources the master counts for a registering agent. No
+/// memory budget covers these resources.
 const HOLDERS_MAX: usize = 100;
 
 impl Master {

@@ -23,8 +23,8 @@ pub(crate) fn reported_role(
 }
 
 /// Parses the resources of a task or executor and allocates them to `role`. Omits the kinds of resources that are
-/// missing from the agent's `total`, because adding up many different kinds takes quadratic time. A list that is invalid
-/// or too large for a launch counts as empty.
+/// missing from the agent's `total`, because adding up many different kinds takes quadratic time. A list that is
+/// invalid or too large for a launch counts as empty.
 pub(crate) fn reported_resources(
     list: &[v1::Resource],
     total: &Resources,

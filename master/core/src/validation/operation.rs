@@ -80,7 +80,8 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
         if !framework.roles().contains(role) {
             let roles = framework.roles().iter().map(|role| format!("'{role}'"));
             return Err(format!(
-                "{resource} is to be reserved for role '{role}' but the framework has the roles {}",
+                "{resource} is to be reserved for role '{role}' but the framework is not subscribed to that \
+                 role: its roles are {}",
                 roles.collect::<Vec<_>>().join(", ")
             ));
         }

@@ -175,8 +175,8 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
     Ok(wanted)
 }
 
-/// Checks that a task or executor does not split the offer's free ports into too many ranges. Each later task would have to
-/// process all these ranges.
+/// Checks that a task or executor does not split the offer's free ports into too many ranges. Each later task would
+/// have to process all these ranges.
 pub(super) fn leaves_few_ranges(
     who: &str,
     wanted: &Resources,

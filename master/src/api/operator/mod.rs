@@ -133,7 +133,8 @@ pub(crate) async fn invoke(
 }
 
 /// Runs an audited request to its end, even if the client disconnects. Otherwise a client could fill the log with
-/// interrupted requests. Those lines must not be rate-limited, because an interrupted request may have been carried out.
+/// interrupted requests. Log lines about interrupted requests must not be rate-limited, because an interrupted request
+/// may have been carried out.
 pub(super) async fn uninterrupted<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> T {

@@ -217,7 +217,8 @@ fn limits_number_of_tasks_per_principal() {
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
 }
 
-/// Regression test: one principal's many frameworks shrank the memory share of another principal's framework to a few tasks.
+/// Regression test: one principal's many frameworks shrank the memory share of another principal's framework to a few
+/// tasks.
 #[test]
 fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
     let of = |principal: &str, id: &str| v1::FrameworkInfo {

@@ -77,8 +77,8 @@ impl Master {
             ] {
                 if bytes >= most {
                     return Err(format!(
-                        "the {owner} has {bytes} bytes of unacknowledged operations: the limit is {most}; \
-                         acknowledge their terminal statuses first"
+                        "the {owner} has {bytes} bytes of unacknowledged operations: the limit is {most}; try \
+                         again after the terminal statuses of these operations have been acknowledged"
                     ));
                 }
             }

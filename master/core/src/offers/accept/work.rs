@@ -51,8 +51,9 @@ impl Master {
             return Ok(());
         }
         Err(format!(
-            "accept.operations has {operations} operations on an agent with up to {resources} resources and {tasks} tasks, which is too much for one \
-             call: use several calls, or fewer reservations with different labels"
+            "accept.operations has {operations} operations on an agent with up to {resources} resources and \
+             {tasks} tasks, which is too much for one call: use several calls, or reduce the number of \
+             separate reservations and volumes on the agent"
         ))
     }
 }
