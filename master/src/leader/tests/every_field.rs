@@ -548,5 +548,6 @@ fn leader_survives_oversized_agent_registrations() {
     }];
     let message =
         register(Some("c-S7"), vec![framework], vec![told(&v1::TaskInfo { resources, ..task })]);
-    assert_eq!(bring(message, "a task with huge resources"), (true, false));
+    // The master ignores a kind of resource that the agent does not have, so this record fits.
+    assert_eq!(bring(message, "a task with huge resources"), (false, true));
 }

@@ -231,10 +231,9 @@ fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
         let task = if id.len() < 3 { large(&id) } else { task(&id) };
         world.run_unchecked(&task, of("greedy", &id), false);
     }
-    assert!(
-        world.effects.iter().any(|effect| super::super::update(effect).is_some()),
-        "the memory should be used up"
-    );
+    let filling = world.transcript();
+    assert!(filling.contains("launch 1 as nobody"));
+    assert!(!filling.contains("launch 99 as nobody"), "the memory should be used up");
     world.run_unchecked(&large("t"), of("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
 }
