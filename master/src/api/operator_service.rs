@@ -21,7 +21,7 @@ use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
 use tonic::{Code, Status};
 
 use super::operator::invoke;
-use super::operator_grpc::{Api, exhausted, status};
+use super::operator_grpc::{Api, status};
 use super::reads;
 use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
@@ -127,7 +127,7 @@ where
 
 /// Decodes a call, and drops the fields that the call does not use.
 async fn decode_call(budget: &Budget, message: Bytes) -> Result<Call, Status> {
-    let charge = budget.charge(message.len()).map_err(exhausted)?;
+    let charge = budget.charge(message.len())?;
     let decode = |message: Bytes| {
         mezzo_proto::grpc::decode::<Call>(&message).map(reads::without_unused_fields)
     };
