@@ -10,8 +10,8 @@ use tokio::task::{JoinError, spawn_blocking};
 
 use crate::client_semaphores::ClientSemaphores;
 
-/// Minimum size of a large body. Parsing this much takes about 10 ms.
-const LARGE_BODY: usize = 1024 * 1024;
+/// Minimum size of a large body. A hostile protobuf body decodes to a hundred times its size, so the limit is low.
+const LARGE_BODY: usize = 128 * 1024;
 
 static LARGE_BODIES: HeavyWork = HeavyWork::new();
 
