@@ -15,7 +15,7 @@ fn agent() -> Agent {
 /// Checks the indexes, and returns the numbers of connected, disconnected, unreachable and recovered agents.
 fn states(agents: &Agents) -> [usize; 4] {
     assert_eq!(agents.check(), Ok(()));
-    let AgentCounts { connected, disconnected, unreachable } = agents.count();
+    let AgentCounts { connected, disconnected, unreachable, .. } = agents.count();
     [connected, disconnected, unreachable, agents.recovered().len()]
 }
 
