@@ -231,9 +231,8 @@ fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
         let task = if id.len() < 3 { large(&id) } else { task(&id) };
         world.run_unchecked(&task, of("greedy", &id), false);
     }
-    let filling = world.transcript();
-    assert!(filling.contains("launch 1 as nobody"));
-    assert!(!filling.contains("launch 99 as nobody"), "the memory should be used up");
+    world.run_unchecked(&large("more"), of("greedy", "y"), false);
+    assert!(!world.transcript().contains("launch more"), "the memory should be used up");
     world.run_unchecked(&large("t"), of("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
 }
