@@ -494,7 +494,7 @@ impl Running {
                     framework_id = %spec.framework_id,
                     executor_id = %spec.executor_id,
                     container = %spec.container_id,
-                    executor = matches!(spec.workload, Workload::Executor(_)),
+                    custom_executor = matches!(spec.workload, Workload::Executor(_)),
                     "launching a container"
                 );
                 self.agent.containers.launch(*spec);

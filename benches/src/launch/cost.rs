@@ -70,7 +70,7 @@ pub(super) async fn measure(
         row(
             "launch/cost-calls",
             calls.iter().sum::<u64>() as f64,
-            "calls/task",
+            "syscalls/task",
             &format!(
                 "master {mc:.0}, agent {ac:.0}, launcher including containers and tasks {lc:.0}"
             ),
