@@ -9,6 +9,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::rustls::HandshakeKind;
+use tokio_util::either::Either;
 
 /// A CA and a directory for the certificates that it issues.
 struct Authority {
@@ -77,6 +79,9 @@ async fn meet_as(
         let (stream, _) = listener.accept().await.expect("a client");
         let (mut stream, principal) =
             server.accept(stream, |socket| socket).await.map_err(|error| error.to_string())?;
+        if let Either::Right(encrypted) = &stream {
+            assert_ne!(encrypted.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
+        }
         stream.write_all(b"hello").await.map_err(|error| error.to_string())?;
         stream.shutdown().await.map_err(|error| error.to_string())?;
         Ok::<_, String>(principal)
@@ -92,6 +97,19 @@ async fn meet_as(
     let (served, said) = tokio::join!(serving, calling);
     assert_eq!(said?, "hello");
     served
+}
+
+/// Regression test: a client kept the principal of an expired certificate by resuming its TLS session.
+#[tokio::test]
+async fn server_checks_the_certificate_of_every_connection() {
+    let ours = Authority::new("ours");
+    let client = identity(&ours.certify("ops", "127.0.0.1", 4000));
+    let server = identity(&ours.certify("agent", "127.0.0.1", 4000));
+    let server = Acceptor::new(&server).expect("it has a certificate");
+    // `meet` panics if the second connection resumes the session of the first.
+    for _ in 0..2 {
+        assert!(meet(&server, &client).await.expect("connects").is_some());
+    }
 }
 
 #[tokio::test]
