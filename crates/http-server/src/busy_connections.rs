@@ -3,10 +3,13 @@
 //! tokio polls all connections in turn on a few threads. A hundred clients that pipeline requests would delay
 //! all other work by a hundred polls. That includes messages between masters, so the leader could lose
 //! leadership. Connections whose last poll was long are therefore limited to half of the threads.
+//!
+//! Thousands of idle connections can also become busy at the same moment, for example by all starting a TLS handshake.
+//! Their earlier polls give no warning, so the limit applies to all connections while such long polls accumulate.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::ready;
 use std::thread::available_parallelism;
@@ -19,10 +22,41 @@ use tokio_util::sync::PollSemaphore;
 /// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
 const LONG_TURN: Duration = Duration::from_micros(200);
 
+/// Total duration of the long polls that may run back to back without a permit.
+const BURST: Duration = Duration::from_millis(25);
+
+static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);
+
 static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let threads = available_parallelism().map_or(1, usize::from);
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
+
+/// Detects bursts of long polls that had no permit. It is a leaky bucket: such polls may take half of the time.
+struct Bursts {
+    start: Instant,
+    /// The time at which the bucket will be empty, in nanoseconds since `start`.
+    empty_at_ns: AtomicU64,
+}
+
+impl Bursts {
+    fn new() -> Self {
+        Bursts { start: Instant::now(), empty_at_ns: AtomicU64::new(0) }
+    }
+
+    fn record(&self, now: Instant, poll: Duration) {
+        self.empty_at_ns.fetch_max(nanoseconds(now - self.start), Ordering::Relaxed);
+        self.empty_at_ns.fetch_add(nanoseconds(2 * poll.min(BURST)), Ordering::Relaxed);
+    }
+
+    fn is_full(&self, now: Instant) -> bool {
+        self.empty_at_ns.load(Ordering::Relaxed) > nanoseconds(now - self.start + BURST)
+    }
+}
+
+fn nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
 
 /// A flag that exempts a connection from the limit on how many busy connections are polled at once. The server adds
 /// this flag to each request's extensions.
@@ -44,22 +78,27 @@ impl Priority {
 }
 
 /// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime threads. After a
-/// poll of at least [`LONG_TURN`], the next poll needs a permit from a semaphore that all connections share.
+/// poll of at least [`LONG_TURN`], the next poll needs a permit from a semaphore that all connections share. During a
+/// burst of long polls, every poll needs a permit.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,
 ) -> F::Output {
     let mut places = PollSemaphore::new(Arc::clone(&PLACES));
-    let (mut was_long, mut held) = (false, None);
+    let (mut needs_place, mut held) = (false, None);
     poll_fn(move |context| {
         drop(held.take());
-        let place = match was_long && !priority.is_raised() {
-            true => ready!(places.poll_acquire(context)),
-            false => None,
-        };
+        // `needs_place` stays true until the permit arrives. A permit that nobody takes would block all other waiters.
+        needs_place |= !priority.is_raised() && BURSTS.is_full(Instant::now());
+        let place = if needs_place { ready!(places.poll_acquire(context)) } else { None };
         let began = Instant::now();
         let polled = Pin::new(&mut serving).poll(context);
-        was_long = began.elapsed() >= LONG_TURN;
+        let ended = Instant::now();
+        let was_long = ended - began >= LONG_TURN;
+        needs_place = was_long && !priority.is_raised();
+        if needs_place && place.is_none() {
+            BURSTS.record(ended, ended - began);
+        }
         if was_long && place.is_some() && polled.is_pending() {
             // Keep the permit and yield to the runtime. The permit is held until this connection is polled again, so
             // the other ready tasks run before another busy connection gets the permit.
@@ -94,7 +133,7 @@ mod tests {
                 });
                 tokio::spawn(share_threads(busy, Priority::default()));
             }
-            // This task starts only after every connection was polled once. Those first polls are never throttled, so
+            // This task starts only after every connection was polled once. Those first polls may not be throttled, so
             // they must not be counted.
             let other = tokio::spawn(async {
                 let before = BUSY_TURNS.load(Ordering::Relaxed);
@@ -111,5 +150,29 @@ mod tests {
         });
         let places = available_parallelism().map_or(1, usize::from);
         assert!(turns <= TURNS * (places + 1), "{turns} turns of busy connections");
+    }
+
+    /// Regression test: 1500 simultaneous TLS handshakes kept a leader from its heartbeats until it was deposed.
+    #[test]
+    fn connections_that_become_busy_together_delay_other_tasks_by_few_polls() {
+        const CONNECTIONS: usize = 1000;
+        static BUSY_TURNS: AtomicUsize = AtomicUsize::new(0);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let turns = runtime.block_on(async {
+            let handshake = |_: &mut std::task::Context<'_>| {
+                let began = Instant::now();
+                while began.elapsed() < 5 * LONG_TURN {}
+                BUSY_TURNS.fetch_add(1, Ordering::Relaxed);
+                Poll::Ready(())
+            };
+            let spawn = |_| tokio::spawn(share_threads(poll_fn(handshake), Priority::default()));
+            let connections = Vec::from_iter((0..CONNECTIONS).map(spawn));
+            let turns = tokio::spawn(async { BUSY_TURNS.load(Ordering::Relaxed) }).await;
+            for connection in connections {
+                connection.await.expect("every connection should get its turn");
+            }
+            turns.expect("ends")
+        });
+        assert!(turns < CONNECTIONS / 2, "{turns} turns of busy connections");
     }
 }

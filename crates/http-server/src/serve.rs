@@ -115,9 +115,11 @@ pub async fn serve(
         connections.spawn(async move {
             let metered =
                 |stream| MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&unread));
+            // Box the handshake, so that its memory is freed when it ends.
+            let handshake = Box::pin(encrypted(acceptor, stream, metered, limits));
             // No request has arrived yet, so cancelling the handshake loses nothing.
             let encrypted = tokio::select! {
-                encrypted = encrypted(acceptor, stream, metered, limits) => encrypted,
+                encrypted = share_threads(handshake, priority.clone()) => encrypted,
                 () = admitted.evicted() => return,
                 () = unread.too_much() => return,
             };
