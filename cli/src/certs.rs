@@ -63,6 +63,9 @@ fn principal(text: &str) -> Result<String, String> {
     let is_sound = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     match text {
         "ca" => Err("this name is reserved for the files of the certificate authority".to_owned()),
+        _ if text.ends_with("-key") => {
+            Err("must not end with '-key', because NAME-key.pem is the key file of NAME".to_owned())
+        }
         _ if text.is_empty() || text.starts_with('.') || !text.chars().all(is_sound) => {
             Err("must consist of letters, digits, '-', '_', '.' and '@', and must not start with \
                  '.'"
@@ -188,7 +191,7 @@ mod tests {
         for good in ["master", "ops@example.org", "a_b-1"] {
             assert_eq!(principal(good).as_deref(), Ok(good));
         }
-        for bad in ["", "ca", "../x", "a/b", ".hidden", "a b"] {
+        for bad in ["", "ca", "ca-key", "../x", "a/b", ".hidden", "a b"] {
             principal(bad).expect_err(bad);
         }
     }
