@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table` | all known frameworks, with their indexes and budgets |
 //! | `subscribe` | subscription, resubscription and updates |
+//! | `full_disk` | the limit on resubscriptions while the disk is full |
 //! | `calls` | validation and dispatch of scheduler calls |
 //! | `throttle` | rate limits for calls |
 //! | `heartbeat` | heartbeats to connected frameworks |
@@ -13,6 +14,7 @@
 
 mod calls;
 mod disconnected;
+mod full_disk;
 mod heartbeat;
 mod removal;
 mod subscribe;
@@ -20,6 +22,7 @@ mod table;
 mod throttle;
 mod unattended;
 
+pub(crate) use self::full_disk::FullDiskWrites;
 pub(crate) use self::subscribe::options;
 #[cfg(test)]
 pub(crate) use self::table::DISCONNECTED_MAX;

@@ -11,7 +11,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 use crate::agents::{Agents, Descriptions, RemovalRate};
 use crate::config::Config;
 use crate::effect::{Decision, Effect, ViewChange};
-use crate::frameworks::{Frameworks, Throttle};
+use crate::frameworks::{Frameworks, FullDiskWrites, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
 use crate::offers::{InverseOffers, Offers};
@@ -51,6 +51,7 @@ pub struct Master {
     pub(crate) statistics: Statistics,
     /// Set while the master's disk is full: the error message with which launches and new agents are rejected.
     pub(crate) shortage: Option<String>,
+    pub(crate) full_disk_writes: FullDiskWrites,
     pub(crate) output: Output,
 }
 
@@ -79,6 +80,7 @@ impl Master {
             throttle,
             statistics: Statistics::default(),
             shortage: None,
+            full_disk_writes: FullDiskWrites::default(),
             output: Output::default(),
         }
     }
@@ -99,7 +101,12 @@ impl Master {
                 self.agent_message(now, link, principal, *message);
             }
             Input::LinkClosed { link } => self.link_closed(now, link),
-            Input::DiskSpace { shortage } => self.shortage = shortage,
+            Input::DiskSpace { shortage } => {
+                if shortage.is_none() {
+                    self.full_disk_writes = FullDiskWrites::default();
+                }
+                self.shortage = shortage;
+            }
             Input::Acls(acls) => self.acls = acls,
             Input::KillTask { request, principal, framework, task, policy } => {
                 let result = self.operator_kill(principal.as_deref(), framework, &task, policy);

@@ -13,6 +13,7 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position, Quantities, ResourceName, Scalar};
+use prost::Message;
 
 use crate::authorization::{may_subscribe, put_principal};
 use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
@@ -46,6 +47,10 @@ impl Master {
             Err(message) => return self.send_error(stream, message),
         };
         let info = &subscribe.framework_info;
+        if !self.has_space_for(info, principal.as_deref()) {
+            // Send no ERROR event, because frameworks treat that event as fatal. They retry after a closed stream.
+            return self.output.close_stream(stream);
+        }
         match &info.id {
             None => {
                 let (id, position) = self.next_framework_id(now);
@@ -65,6 +70,14 @@ impl Master {
                 self.connect(now, &id, stream, Position(0));
             }
         }
+    }
+
+    /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space of the master's disk.
+    fn has_space_for(&mut self, info: &v1::FrameworkInfo, principal: Option<&str>) -> bool {
+        let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+        self.shortage.is_none()
+            || known.is_some_and(|known| known.info() == info)
+            || self.full_disk_writes.take(principal, info.encoded_len())
     }
 
     /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does. Rejecting the

@@ -29,6 +29,30 @@ fn launches(cluster: &mut Cluster, link: LinkId) -> usize {
     messages.iter().filter(|message| matches!(message, ToAgent::RunTask(_))).count()
 }
 
+/// Regression test: subscriptions with an id used up the store's reserve on a full disk.
+#[test]
+fn full_disk_limits_what_subscriptions_write() {
+    let mut cluster = Cluster::new();
+    let (_, id) = cluster.framework(framework_info(true));
+    let named = |number: usize| v1::FrameworkInfo {
+        id: Some(id.clone()),
+        name: number.to_string().repeat(60_000),
+        ..framework_info(true)
+    };
+    let is_admitted = |cluster: &mut Cluster, info| {
+        let stream = cluster.subscribe(info);
+        cluster.take_events(stream).iter().any(|event| event.subscribed.is_some())
+    };
+    room(&mut cluster, Some(SHORTAGE));
+    let admitted = (0..10).filter(|number| is_admitted(&mut cluster, named(*number))).count();
+    assert_eq!(admitted, 4);
+    let invented = Some(v1::FrameworkId { value: "invented".to_owned() });
+    assert!(!is_admitted(&mut cluster, v1::FrameworkInfo { id: invented, ..named(0) }));
+    assert!(is_admitted(&mut cluster, named(3)), "an unchanged framework writes nothing");
+    room(&mut cluster, None);
+    assert!(is_admitted(&mut cluster, named(9)));
+}
+
 #[test]
 fn full_disk_rejects_launches_but_handles_running_tasks() {
     for (aware, state) in [(true, TaskState::TaskDropped), (false, TaskState::TaskLost)] {
