@@ -88,7 +88,8 @@ pub(crate) fn layout() -> Layout {
     )
 }
 
-/// Returns whether an agent ran tasks here before. Ignores `lost+found`, as sandboxes may have their own file system.
+/// Returns whether `<work_dir>/slaves` has entries, which means that an agent ran tasks here before. Ignores
+/// `lost+found`, which exists if that directory is a mount point.
 fn holds_sandboxes(work_dir: &Path) -> bool {
     let entries = work_dir.join("slaves").read_dir().into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name()).any(|name| name != "lost+found")

@@ -34,9 +34,11 @@ use crate::view::View;
 pub(crate) const CONTAINER_EVENTS_MAX: usize = 1024;
 /// Capacity of the queue of master messages; the connection waits when it is full.
 pub(crate) const LINK_EVENTS_MAX: usize = 1024;
-/// Maximum number of inputs per round: enough to share the cost of a write, but few enough to keep replies prompt.
+/// Maximum number of inputs per iteration of the event loop. The inputs of one iteration share one checkpoint write, so
+/// a higher value saves writes but delays replies.
 const INPUTS_PER_ROUND: usize = 256;
-/// Maximum bytes of master messages per round. This bounds the size of the round's single write.
+/// Maximum bytes of master messages per iteration of the event loop. Each iteration makes one checkpoint write, so this
+/// bounds the size of that write.
 const BYTES_PER_ROUND: usize = 4 << 20;
 /// Maximum time that a leaving agent waits for the master to confirm by closing the link.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -104,7 +106,7 @@ enum Action {
     Forget(ContainerId),
 }
 
-/// Sync progress, reported by the store's sync thread.
+/// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
 #[derive(Debug, Default)]
 struct Synced {
     position: Position,
@@ -127,7 +129,7 @@ struct Running {
     /// True if an effect completed synchronously and its result was passed to the core. The core must then be polled
     /// for effects again.
     again: bool,
-    /// Bytes of master messages received in this round.
+    /// Bytes of messages received from the master in this iteration of the event loop.
     received_bytes: usize,
     /// Time at which the event loop received the latest message from the master.
     message_at: Instant,
@@ -224,7 +226,8 @@ impl Agent {
         id.map(|id| id.value.as_str()).unwrap_or_default()
     }
 
-    /// Assigns the requested GPUs to the container. If that fails, the launch reports the error.
+    /// Assigns the requested GPUs to the container. A failure is only logged here; the container's launch fails later
+    /// and reports the error.
     fn assign_gpus(&self, record: &mut ContainerRecord) {
         let Ok(resources) = Resources::from_proto(&record.resources) else { return };
         let id = ContainerId::from(record.container_id.as_str());
@@ -340,7 +343,8 @@ impl Running {
                         self.add_to_batch(&mut batch, change);
                     }
                 }
-                // A pong only proves that this loop is alive, so it does not wait for the disk.
+                // Answer the master's ping at once, without waiting for pending checkpoint writes. A pong only shows
+                // that the event loop is alive, so it depends on no record.
                 effect if is_pong(&effect) => self.carry_out(Action::Effect(Box::new(effect))),
                 effect => {
                     if let Effect::Launch { spec, .. } = &effect {

@@ -35,7 +35,8 @@ const OUTGOING_MAX: usize = 65_536;
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
-/// Bytes that each queued executor message counts in addition to its data. This limits the number of small messages.
+/// Bytes added to the size of each queued executor message when it is counted against the memory limits. This way the
+/// limits also bound the number of small messages.
 const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 /// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
@@ -58,11 +59,12 @@ const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
 /// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// HTTP/2 keepalive interval and timeout. A dead host is detected within twice this time, independently of the master's
-/// pings. A short `--peer-timeout` lowers it.
+/// HTTP/2 keepalive interval and timeout. The agent detects a dead master host within twice this time, without relying
+/// on the master's pings. A short `--peer-timeout` lowers both the interval and the timeout.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// An event from the link to the event loop. The link waits if the event loop falls behind.
+/// An event from the connection to the master (the link), sent to the event loop. If the event loop falls behind, the
+/// link stops reading from the master.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     Up {
@@ -80,7 +82,7 @@ pub(crate) enum LinkEvent {
     },
 }
 
-/// The event loop's end of one stream. Dropping it closes the stream.
+/// The event loop's handle for sending messages on one stream to the master. Dropping it closes the stream.
 #[derive(Debug)]
 pub(crate) struct LinkHandle {
     outgoing: mpsc::Sender<Waiting<AgentToMaster>>,
@@ -107,7 +109,8 @@ impl LinkHandle {
                 let framework = FrameworkId::from(of_executor.framework_id.as_str());
                 let principal = principal_of(&framework);
                 let bytes = of_executor.data.len() + MESSAGE_OVERHEAD_BYTES;
-                // Keep half of the queue for other messages, because an overflow closes the link for all frameworks.
+                // Executor messages may fill only half of the send queue. The rest is kept for other messages, because
+                // a full queue closes the connection to the master, which affects all frameworks.
                 let has_room = self.outgoing.capacity() > OUTGOING_MAX / 2;
                 let held = self.memory.hold(&framework, principal, bytes, message);
                 let Some(message) = held.filter(|_| has_room) else {
@@ -192,7 +195,8 @@ impl Masters {
     }
 }
 
-/// Keeps a stream to the leader open until the event loop stops. Publishes the leader's host in `host`.
+/// Keeps a stream to the leading master open, and reconnects whenever it ends, until the event loop stops. Publishes
+/// the leader's host name in `host`.
 pub(crate) async fn keep(
     masters: Masters,
     local: LocalMasters,
@@ -206,7 +210,7 @@ pub(crate) async fn keep(
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
-            // Cancellation is harmless: the search is not resumed.
+            // Need not be cancel-safe: if the other branch wins, this function returns and drops `leader_search`.
             next = leader_search.next() => next,
             () = events.closed() => return,
         };
@@ -387,8 +391,8 @@ async fn open(
 /// The event loop has stopped.
 struct LoopGone;
 
-/// Waits until ZooKeeper announces another leader and that master accepts a stream. The announcement alone may be
-/// wrong, so it is no reason to leave the current master.
+/// Waits until ZooKeeper announces a new leading master and that master accepts a stream, then returns its address. The
+/// announcement may be wrong, so the agent stays with its current master until the new master has accepted.
 async fn successor(
     masters: &Masters,
     local: &LocalMasters,

@@ -44,7 +44,7 @@ const ENDED: [(TaskState, &str); 7] = [
 const RESOURCES: [ResourceName; 4] =
     [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
-/// Registers the metrics that are read from the view and the statistics on each request.
+/// Registers the metrics that are computed on each metrics request, from `view`, `statistics` and `sandboxes`.
 pub(crate) fn register(
     metrics: &Metrics,
     view: View,
@@ -80,7 +80,8 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     });
 }
 
-/// Registers whether device access is enforced, and whether by eBPF. The metrics are absent until that is known.
+/// Registers two gauges: whether tasks' access to devices is restricted, and whether eBPF enforces the restriction.
+/// Both are absent until the containerizer has determined this.
 pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer) {
     metrics.source(move |readings| {
         let Some(guard) = containers.device_guard() else { return };
@@ -147,7 +148,7 @@ fn read_view(view: &View, readings: &mut Readings) {
             readings.gauge(format!("slave/{name}_revocable_{part}"), 0.0);
         }
     }
-    // Always zero: only executors with revocable resources can be preempted.
+    // Always zero: only executors with revocable resources can be preempted, and this agent has no revocable resources.
     readings.counter("slave/executors_preempted", 0);
 }
 

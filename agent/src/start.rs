@@ -464,7 +464,7 @@ impl Recovered {
         let pages = flags.page_rules();
         let serving =
             mezzo_http_server::serve(listener, router, limits, limiter, budget, acceptor, pages);
-        // The first branch to finish decides the outcome; no branch is polled again.
+        // Cancel safety does not matter here: this `select!` runs once, so the cancelled branches are never resumed.
         let outcome = tokio::select! {
             outcome = &mut running => match outcome {
                 Ok(outcome) => outcome.map_err(AgentError::from),

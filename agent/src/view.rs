@@ -24,7 +24,8 @@ pub(crate) use visibility::Viewer;
 
 use crate::meter::Metered;
 
-/// Maximum number of ended and acknowledged tasks in the history.
+/// Maximum number of completed tasks that the view keeps for the API. A task is completed once its terminal status
+/// update is acknowledged.
 const COMPLETED_TASKS_MAX: usize = 1_000;
 /// Maximum memory of the history of completed tasks, in bytes.
 const COMPLETED_BYTES_MAX: usize = 64 << 20;
@@ -32,11 +33,12 @@ const COMPLETED_BYTES_MAX: usize = 64 << 20;
 const COMPLETED_EXECUTORS_MAX: usize = 150;
 /// Memory limit for completed executors.
 const COMPLETED_EXECUTORS_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of frameworks without tasks in the history (Mesos: 50).
+/// Maximum number of completed frameworks that the view keeps for the API. Mesos also keeps 50.
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;
 /// Maximum number of statuses kept per task. Usually only a task whose health keeps changing has more.
 const STATUSES_MAX: usize = 16;
-/// Memory limit for all statuses of a task except the newest. The core's memory budget covers only the newest status.
+/// Memory limit for the older statuses of one task, that is, all except the newest. They need their own limit, because
+/// the agent core counts only a task's newest status against its memory budget.
 const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// A read-only copy of the agent's state, from which the API answers GET_TASKS and similar calls.
@@ -152,7 +154,8 @@ impl View {
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
             ViewChange::Registered(term) => state.registered = term,
-            // The key that verifies the master's tokens is a secret, so it is not stored in the view.
+            // This key verifies the tokens that the master issues to API callers. It is a secret, so it is not stored
+            // in the view, from which the API answers requests.
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, info) => {
@@ -283,7 +286,8 @@ impl View {
         self.read().frameworks()
     }
 
-    /// Returns the running command tasks and executors to measure. `only` selects the container of one task.
+    /// Returns the running command tasks and executors whose resource usage can be measured. If `only` names a task,
+    /// returns only the entry for that task's container.
     pub(crate) fn metered(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<Metered> {
         let state = self.read();
         let Some(key) = only else {
@@ -641,7 +645,8 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(view.drain(), None);
-        // Rejecting a later launch adds the framework to the view again. The finished drain must not reappear.
+        // A launch that arrives after the drain adds its framework to the view again, even if the launch is rejected.
+        // That must not make the finished drain reappear.
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         assert_eq!(view.drain(), None);
     }

@@ -32,12 +32,13 @@ pub const CAPACITY: u32 = 16384;
 pub struct Options {
     /// The agent's cgroup in the v2 tree; tasks are its children.
     pub root: PathBuf,
-    /// This agent's directory in a bpffs, such as `/sys/fs/bpf/mezzo/<agent id>`; created if missing.
+    /// The bpffs directory in which this agent pins its eBPF maps and links, such as `/sys/fs/bpf/mezzo/<name>`. It is
+    /// created if it is missing.
     pub pins: PathBuf,
     /// Maximum number of tasks that the eBPF maps can hold. Maps that a previous run of the agent created keep their
     /// old capacity.
     pub capacity: u32,
-    /// Keep run-queue delays as histograms too.
+    /// Also record a histogram of each task's run-queue delays (the time that a runnable process waits for a CPU).
     pub delays: bool,
     /// Ports of daemons on this machine; see [`Accounting::refuse_to_all`].
     pub daemon_ports: Vec<u16>,
@@ -78,11 +79,13 @@ pub struct Accounting {
 }
 
 impl Accounting {
-    /// Adopts an earlier agent's programs and maps, or loads and attaches new programs. The `running` tasks are added
-    /// before anything is attached. Other tasks in the maps stay there; see [`tasks`](Self::tasks).
+    /// Adopts the eBPF programs and maps of the agent's previous run, or loads and attaches new programs. The `running`
+    /// tasks are added to the maps before any program is attached. Tasks that are already in the maps but not in
+    /// `running` are not removed; see [`tasks`](Self::tasks).
     ///
     /// # Errors
-    /// Fails if eBPF cannot be used at all. [`state`](Self::state) reports single features that do not work.
+    /// Fails if eBPF cannot be used at all. If only some features do not work, the call succeeds and
+    /// [`state`](Self::state) lists them.
     pub fn open(options: &Options, running: &[Admission]) -> Result<Self, OpenError> {
         let missing = host::missing_capabilities().map_err(OpenError::Capabilities)?;
         if !missing.is_empty() {
@@ -101,7 +104,8 @@ impl Accounting {
         let elsewhere =
             before.is_some_and(|before| (before.root, before.level) != (root.id, root.level));
         if elsewhere {
-            // The cgroup that the previous agent used no longer exists, so none of its tasks do. Discard its pins.
+            // The programs of the agent's previous run were attached to a root cgroup that no longer exists. So the
+            // tasks of that run are gone too, and its pinned maps and links can be deleted.
             pins.clear()?;
         }
         let load = || {
@@ -169,7 +173,8 @@ impl Accounting {
         Ok(accounting)
     }
 
-    /// Returns the status of each feature, and how an earlier agent's state was adopted.
+    /// Returns the status of each eBPF feature, and whether the programs of the agent's previous run were reused or
+    /// replaced.
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -352,7 +357,7 @@ impl Accounting {
     }
 
     fn devices(&self) -> MutexGuard<'_, HashMap<u64, Vec<DeviceKey>>> {
-        // Nothing panics under this lock, and the keys would remain valid anyway.
+        // Poisoning can be ignored: no code panics while it holds this lock.
         self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

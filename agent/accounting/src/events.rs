@@ -30,8 +30,8 @@ pub enum Denial {
     Bind,
     /// `bind` to port 0. The event has the port that the kernel chose.
     BindEphemeral,
-    /// `listen` without `bind`; the kernel had not chosen a port yet. The call succeeds, but incoming connections are
-    /// dropped.
+    /// `listen` without a prior `bind`. The eBPF program runs before the kernel chooses a port, so the event has no
+    /// port. The call succeeds, but incoming connections are dropped.
     Listen,
 }
 
@@ -74,8 +74,9 @@ pub struct Lost {
     pub endings: u64,
 }
 
-/// The event stream, for one reader at a time. Exits and kills come before denials; each group is in order. Includes
-/// the events buffered while no agent ran.
+/// The stream of eBPF events; supports one reader at a time. Pending exits and out-of-memory kills are returned before
+/// pending denials of ports and devices. Within each of these two groups, events keep their order. The stream includes
+/// the events that were buffered while no agent ran.
 pub struct Events {
     endings: RingBuf<MapData>,
     denials: RingBuf<MapData>,

@@ -17,7 +17,7 @@ pub enum Feature {
     Block,
     /// Forks, execs and exits, and the exit status of each container's first process.
     Processes,
-    /// Out-of-memory kills with victim and sizes.
+    /// Out-of-memory kills, with the killed process and its memory usage.
     OomKills,
     /// Port access control.
     Ports,
@@ -103,11 +103,12 @@ impl fmt::Display for Feature {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
     On,
-    /// Unavailable. The reason is a clause without final punctuation.
+    /// The feature is unavailable, for the given reason. The reason is inserted into longer messages, so it has no
+    /// final period.
     Off(String),
 }
 
-/// The way in which an earlier agent's programs and maps were adopted.
+/// Tells what this agent did at startup with the eBPF programs and maps of its previous run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeOver {
     /// The bpffs had no programs or maps from an earlier agent, so new programs and maps were created.

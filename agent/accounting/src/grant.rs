@@ -10,7 +10,8 @@ pub enum PortPolicy {
     Off,
     /// Allow the bind, but count and report it.
     Observe,
-    /// Count and report the bind, and fail it with EPERM. Also drop packets to listeners that never called `bind`.
+    /// Fail the bind with EPERM, and count and report it. A `listen` without `bind` cannot be refused, so if ephemeral
+    /// ports are not allowed, packets to such a socket are dropped instead.
     Enforce,
 }
 

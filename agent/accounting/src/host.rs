@@ -56,7 +56,8 @@ impl Root {
             top = parent;
             level += 1;
         }
-        // Every cgroup except the root of the tree has the file `cgroup.type`.
+        // Fail if only a subtree of the v2 tree is mounted, because `level` would then be wrong. Only the true root of
+        // the tree lacks the file `cgroup.type`.
         if top.join("cgroup.type").exists() {
             return Err(OpenError::PartOfTree { mount: top.to_owned() });
         }
@@ -88,7 +89,8 @@ pub fn is_bpffs(path: &Path) -> bool {
 
 /// Name and number of each capability that loading needs.
 const NEEDED: [(&str, u32); 3] = [("CAP_NET_ADMIN", 12), ("CAP_PERFMON", 38), ("CAP_BPF", 39)];
-/// CAP_SYS_ADMIN implies CAP_PERFMON and CAP_BPF, which were added in Linux 5.8.
+/// Number of `CAP_SYS_ADMIN`. A process with this capability needs neither `CAP_PERFMON` nor `CAP_BPF`, which Linux 5.8
+/// split off from it.
 const SYS_ADMIN: u32 = 21;
 
 /// Names of the needed capabilities that this thread lacks.
@@ -116,7 +118,8 @@ mod tests {
     fn lists_missing_capabilities() {
         assert!(missing_in("CapEff:\t000001ffffffffff\n").is_empty());
         assert!(missing_in("CapEff:\t000000c000001000\n").is_empty());
-        // SYS_ADMIN and NET_ADMIN.
+        // This mask has only `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`. That suffices, because `CAP_SYS_ADMIN` implies
+        // `CAP_PERFMON` and `CAP_BPF`.
         assert!(missing_in("CapEff:\t0000000000201000\n").is_empty());
         assert_eq!(missing_in("CapEff:\t0000004000001000\n"), ["CAP_BPF"]);
         assert_eq!(missing_in("CapEff:\t0000000000000000\n").len(), 3);

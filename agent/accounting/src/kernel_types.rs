@@ -234,15 +234,15 @@ mod tests {
             found.expect("a string") as u32 + 1
         };
         let types = [
-            // 1: int
+            // BTF type 1: `int`.
             vec![at(b"int"), 1 << 24, 4, 32],
-            // 2: struct inner
+            // BTF type 2: `struct inner`.
             vec![at(b"inner"), 4 << 24 | 2, 8, at(b"a"), 1, 0, at(b"b"), 1, 32],
-            // 3: array of two
+            // BTF type 3: an array of two `struct inner`.
             vec![0, 3 << 24, 0, 2, 1, 2],
-            // 4: unnamed structure
+            // BTF type 4: the anonymous struct inside `struct outer`.
             vec![0, 4 << 24 | 1, 16, at(b"in"), 3, 0],
-            // 5: struct outer
+            // BTF type 5: `struct outer`.
             vec![at(b"outer"), 4 << 24 | 2, 20, at(b"x"), 1, 0, 0, 4, 32],
         ];
         let types: Vec<u8> = types.concat().iter().flat_map(|word| word.to_ne_bytes()).collect();

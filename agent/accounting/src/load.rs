@@ -64,8 +64,8 @@ impl Loaded {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
             if let Err(reason) = self.attach_one(program, root, pins) {
-                // The new program could not be attached. Detach its earlier version too, because that version's
-                // behaviour is unknown.
+                // The new program could not be attached. Also detach the version that a previous run of the agent
+                // attached, because this agent does not know how that version behaves.
                 let _ = pins.drop_link(program.name);
                 failures.insert(program.name, reason);
             }
@@ -105,8 +105,9 @@ impl Loaded {
                 bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
             }
             AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
-                // A tracepoint link cannot be updated in place. Drop the old link first and accept a short gap, because
-                // two links would count every event twice.
+                // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
+                // first, although a few events are then missed: with both links attached, every event would be counted
+                // twice.
                 pins.drop_link(program.name).map_err(failed)?;
                 if program.name == "sched_switch" {
                     maps::forget_running(pins).map_err(failed)?;

@@ -10,8 +10,9 @@ use zerocopy::{FromBytes, IntoBytes};
 use crate::error::{AdmitError, OpenError, ReadError};
 use crate::pins::Pins;
 
-/// Retry delays after ENOMEM, half a second in total. The kernel allocates entries from a small pool that it refills
-/// asynchronously, so a burst can empty the pool even if the machine has plenty of memory.
+/// Delays between retries of an eBPF map update that failed with ENOMEM; half a second in total. The kernel allocates
+/// map entries from a small pool that it refills asynchronously, so a burst of updates can empty the pool even if the
+/// machine has plenty of memory.
 const ENOMEM_RETRY_DELAYS: [Duration; 9] = [
     Duration::from_millis(1),
     Duration::from_millis(2),
@@ -93,8 +94,8 @@ impl Maps {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
 
-    /// Enables or disables device control, and keeps the rest of the task's state. `first` is the pid of the task's first
-    /// process; it is used only if the task is new.
+    /// Enables or disables device access control for a task, and keeps the other fields of its map entry. `first` is
+    /// the pid of the task's first process; it is used only if the task has no entry yet.
     pub fn guard_devices(&self, task: u64, guard: bool, first: u32) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         let old = self.tasks.map.get(key).map_err(|source| self.tasks.failed(source))?;

@@ -31,13 +31,13 @@ impl Usage {
         Some(delay_bound_ns(bucket))
     }
 
-    /// Mean smoothed round-trip time of the task's TCP connections in microseconds, weighted by received packets;
-    /// `None` before the first was measured.
+    /// Returns the mean smoothed round-trip time of the task's TCP connections in microseconds, weighted by received
+    /// packets. Returns `None` if no round-trip time has been measured yet.
     pub fn tcp_rtt_us(&self) -> Option<u64> {
         self.counters.tcp_rtt_sum_us.checked_div(self.counters.tcp_rtt_samples)
     }
 
-    /// Returns the maximum of each counter.
+    /// Returns a `Usage` in which each counter is the larger of its values in `self` and `other`.
     #[must_use]
     pub fn max(&self, other: &Usage) -> Usage {
         let mut larger = *self;
@@ -64,13 +64,14 @@ fn merge<T: FromBytes + IntoBytes + Immutable>(to: &mut T, other: &T, how: fn(u6
     }
 }
 
-/// Returns the exclusive upper bound of a [`Delays`] bucket in nanoseconds: 2ⁿ × 1024. The last bucket is unbounded, so
-/// its value is nominal.
+/// Returns the exclusive upper bound of a bucket of the [`Delays`] histogram: 1024 × 2^`bucket` nanoseconds. The last
+/// bucket is an exception: it also counts all delays above the returned value.
 pub fn delay_bound_ns(bucket: usize) -> u64 {
     1024 << bucket.min(DELAY_BUCKETS - 1)
 }
 
-/// Sums the per-CPU copies of a record of 64-bit counters. Returns `None` if the length does not match.
+/// Sums the per-CPU copies of a record of 64-bit counters. Returns `None` unless `values` holds exactly `copies`
+/// records.
 pub(crate) fn sum<T: FromBytes + IntoBytes + Default>(values: &[u8], copies: usize) -> Option<T> {
     let mut total = T::default();
     let words = <[u64]>::mut_from_bytes(total.as_mut_bytes()).ok()?;

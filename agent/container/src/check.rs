@@ -77,7 +77,8 @@ impl CheckOutcome {
 }
 
 impl Probe {
-    /// Returns the probe of a health check, or `None` for an invalid definition, which masters of this version reject.
+    /// Returns the probe that a health check defines, or `None` if the definition is invalid. Masters of this release
+    /// reject tasks with such a definition.
     pub fn of_health(check: &v1::HealthCheck) -> Option<Probe> {
         use v1::health_check::Type;
         match check.r#type() {

@@ -13,9 +13,11 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// Interprets the wait status of a container. If `recorded` is set, `status` is the command's own status, which
-    /// init wrote to the exit file. Otherwise `status` is the status of init. That status describes the command only if
-    /// init was killed by a signal, so any other status yields `Unknown`.
+    /// Determines how a container's command ended, from a wait status.
+    ///
+    /// If `recorded` is true, `status` is the command's own status, which the container's init process saved in a file.
+    /// Otherwise `status` is the status of init itself. If a signal killed init, the command counts as killed by that
+    /// signal too. Any other status of init says nothing about the command, and yields `Unknown`.
     pub fn from_wait_status(status: i32, recorded: bool) -> Ending {
         let signal = status & 0x7f;
         let was_killed = signal != 0 && signal != 0x7f;

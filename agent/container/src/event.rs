@@ -18,14 +18,15 @@ use crate::{CheckKind, CheckOutcome, Ending, Limitation};
 /// A container is destroyed only on request, even after an exit, a failed launch or an exceeded limit.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ContainerEvent {
-    /// The launch waits for an image. `progress` is a sentence for the framework. Repeated at growing intervals.
+    /// The launch is waiting for an image to be pulled. `progress` describes the pull's progress to the framework. This
+    /// event is repeated at growing intervals.
     Pulling { container: ContainerId, progress: String },
     /// All images are available. `image` is the image of the root file system; `None` if only volumes use images.
     Pulled { container: ContainerId, image: Option<ResolvedImage> },
-    /// The command was executed. `pid` is the container's first process, its init. With the boot id, `pid` and `start_time_ticks`
-    /// (field 22 of `/proc/PID/stat`) name it uniquely.
+    /// The container's command has started. `pid` is the container's first process (its init). Pids are reused, but the
+    /// pair of `pid` and `start_time_ticks` (field 22 of `/proc/PID/stat`) is unique until the next reboot.
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
-    /// The command was never executed. `message` is a sentence for the framework.
+    /// The launch failed before the command was executed. `message` explains the failure to the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
     /// Result of a resource update; `grant` is the sequence number of that update. Sent for each update while the container
     /// lives.
@@ -37,14 +38,15 @@ pub enum ContainerEvent {
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
     /// The command ended. Its child processes may still be running.
     Exited { container: ContainerId, ending: Ending },
-    /// The container's processes and cgroups are gone. Its sandbox and its exit file are kept.
+    /// The container's processes and cgroups are gone. Its sandbox and the file with its command's exit status are
+    /// kept.
     Destroyed { container: ContainerId },
 }
 
 /// Stage that a launch has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchStage {
-    /// Interpreting the task's command, environment, user and limits.
+    /// Deriving the settings of the container's process from the task's command, environment, user and limits.
     Task,
     /// Pulling the task's images.
     Image,

@@ -56,7 +56,8 @@ pub struct ProcessSpec {
     /// container.
     #[prost(bool, tag = "16")]
     pub use_zygote: bool,
-    /// Bit set of features that the launcher must support. The launcher's client derives it from the other fields.
+    /// Bit set of the features that the launcher must support to run this container. The agent's `LauncherClient`
+    /// computes it from the other fields.
     #[prost(uint64, tag = "17")]
     pub features: u64,
     /// Value for `/proc/PID/oom_score_adj`, 0 to 1000.
@@ -67,8 +68,8 @@ pub struct ProcessSpec {
     /// passed with the request.
     #[prost(bytes = "vec", tag = "19")]
     pub late_limit: Vec<u8>,
-    /// Stops the process when its namespaces and mounts are ready, until the agent lets it continue. A socket for this
-    /// handshake is passed with the request.
+    /// Pauses the container's first process once its namespaces and mounts are set up, until the agent tells it to
+    /// continue. The agent passes the socket for this handshake to the launcher with the launch request.
     #[prost(bool, tag = "20")]
     pub pause: bool,
     /// The container's own root file system. If set, the container does not see the host's file system, and the host
@@ -94,7 +95,8 @@ pub struct ProcessSpec {
     /// Capabilities that the command has even if it does not run as root: bit N for capability N.
     #[prost(uint64, tag = "27")]
     pub ambient_capabilities: u64,
-    /// Gives the command a pseudo-terminal without input. All its output goes to the file of stdout.
+    /// Runs the command with a pseudo-terminal that receives no input. Both stdout and stderr of the command then go to
+    /// the container's stdout file.
     #[prost(bool, tag = "28")]
     pub terminal: bool,
 }
@@ -102,7 +104,7 @@ pub struct ProcessSpec {
 /// Arguments of setrlimit(2).
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct ResourceLimit {
-    /// The kernel's number, such as `RLIMIT_NOFILE`.
+    /// The resource to limit, as an `RLIMIT_*` constant such as `RLIMIT_NOFILE`.
     #[prost(uint32, tag = "1")]
     pub resource: u32,
     #[prost(uint64, tag = "2")]

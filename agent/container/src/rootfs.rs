@@ -32,7 +32,7 @@ pub struct Overlay {
     /// Absolute path of the directory in which layer N is the subdirectory `N`.
     #[prost(bytes = "vec", tag = "1")]
     pub store: Vec<u8>,
-    /// Numbers of the layers, from the bottom to the top.
+    /// Names of the layers' subdirectories in `store`, from the bottom layer to the top layer.
     #[prost(uint64, repeated, tag = "2")]
     pub layers: Vec<u64>,
     /// Absolute path of a directory with the empty subdirectories [`OVERLAY_UPPER`] and [`OVERLAY_WORK`].
@@ -66,11 +66,11 @@ pub enum MountSource {
     /// A bind mount without id mapping. A missing source directory in the sandbox is created.
     #[prost(bytes, tag = "3")]
     Path(Vec<u8>),
-    /// An id-mapped bind mount, if the file system supports that: files have the same owner ids in the container as on
-    /// the host. Root in the container can then use the files of the host's root.
+    /// An id-mapped bind mount: files have the same owner ids in the container as on the host. So root in the container
+    /// can use files that the host's root owns. The ids are mapped only if the file system supports that.
     #[prost(bytes, tag = "4")]
     IdMappedPath(Vec<u8>),
-    /// The path of a device node. Devices cannot be opened through any other mount.
+    /// A bind mount of the device node at this path. Device nodes on the other kinds of mounts cannot be opened.
     #[prost(bytes, tag = "5")]
     Device(Vec<u8>),
     /// A tmpfs of this many bytes; 0 for the kernel's default size.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRESERVED_ROLE};
 
-/// Maximum length of the principal that is kept for each container. Without authentication, frameworks choose the name.
+/// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
+/// authentication, a framework can claim a principal of any length.
 const PRINCIPAL_BYTES_MAX: usize = 256;
 
-/// Returns a framework's principal as containers keep it: cut to 256 bytes, and empty if the framework has no principal.
+/// Returns the framework's principal in the form that is stored with each container: truncated to 256 bytes, or empty
+/// if the framework has no principal.
 pub fn short_principal(framework: &v1::FrameworkInfo) -> String {
     let principal = framework.principal();
     principal[..principal.floor_char_boundary(PRINCIPAL_BYTES_MAX)].to_owned()

@@ -1,8 +1,8 @@
-//! Futures that both block and wait.
+//! Runs futures that make blocking calls between their `.await` points, such as the launch of a container.
 //!
-//! Most steps of a launch block on the kernel for a moment, and a few wait for another program. Handing each blocking step to the
-//! thread pool would cost two thread wake-ups per step. Instead the whole future is polled on the pool: a launch that never waits
-//! changes threads once, and a launch that waits holds no thread meanwhile.
+//! Most steps of a launch block briefly in a system call, and a few steps await another program. A `spawn_blocking` for
+//! each blocking step would cost two thread wake-ups per step. So the whole future is polled on tokio's blocking thread
+//! pool instead. A launch that is never pending moves to the pool only once, and a pending launch occupies no thread.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};

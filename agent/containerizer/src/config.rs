@@ -38,7 +38,7 @@ pub struct ContainerizerConfig {
     /// Id of the user that runs the master on this machine. No container may run as this user, because the container
     /// could take over the master.
     pub master_user: Option<u32>,
-    /// Retention of sandboxes and their logs.
+    /// Settings for how long old sandboxes are kept, and for the rotation of their logs.
     pub sandboxes: SandboxOptions,
     /// `host:port` of the agent's API, passed to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
@@ -50,9 +50,11 @@ pub struct ContainerizerConfig {
     pub executors: ExecutorSettings,
     /// Source of the secrets that tasks refer to.
     pub secrets: Secrets,
-    /// Absolute paths of files and directories that confined tasks do not see, such as the agent's records and keys.
+    /// Absolute paths that the `confinement` isolator hides from tasks, such as the agent's checkpoint records and
+    /// keys.
     pub hidden: Vec<PathBuf>,
-    /// Directories of persistent volumes. A confined task sees only its own volumes there.
+    /// Directories that contain persistent volumes. With the `confinement` isolator, a task sees only its own volumes
+    /// in these directories.
     pub volume_roots: Vec<VolumeRoot>,
     /// The image store and its registries.
     pub images: ImagesConfig,

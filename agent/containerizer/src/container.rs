@@ -23,7 +23,8 @@ pub struct Container {
     pub id: ContainerId,
     /// Principal of the container's framework. Empty for an orphan, and if the framework has no principal.
     pub principal: String,
-    /// Resources and limits. After a restart of the agent only resources and GPUs are known.
+    /// The container's resources and limits. For a container that was recovered after an agent restart, the CPU and
+    /// memory limits and the seccomp setting are not restored.
     pub demand: Demand,
     pub cgroup: ContainerCgroup,
     /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
@@ -32,7 +33,7 @@ pub struct Container {
     /// which exists once the container has a process.
     pub rootfs: PathBuf,
     pub namespaces: Namespaces,
-    /// The first process, with its pid. `None` before the process exists and after it has ended.
+    /// The container's first process (its init). `None` before the process exists and after it has ended.
     pub process: Option<Process>,
 }
 
@@ -63,7 +64,8 @@ impl Container {
     }
 }
 
-/// All containers that have a cgroup. Readers get snapshots, so no lock is held while an isolator works.
+/// All containers that have a cgroup. A lookup returns an immutable snapshot of the container, so the mutex is not held
+/// while an isolator works on that container.
 #[derive(Debug, Default)]
 pub(crate) struct Containers(Mutex<HashMap<ContainerId, Arc<Container>>>);
 

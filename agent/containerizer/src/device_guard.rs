@@ -51,8 +51,8 @@ impl Shared {
         })
     }
 
-    /// Applies `devices` to the cgroup if cgroup v1's controller enforces them. With eBPF, `Accounts::admit` applies them
-    /// instead. Blocks.
+    /// Restricts the cgroup to `devices` if this machine uses the devices controller of cgroup v1. Does nothing if it
+    /// uses eBPF, because `Accounts::admit` then applies the restriction. Blocks.
     pub(crate) fn limit_devices(
         &self,
         cgroup: &ContainerCgroup,

@@ -9,8 +9,9 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 /// Number of frameworks of one principal that can use all their permits at the same time.
 const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
 
-/// Permits for each framework, and for all frameworks of a principal together. A framework that uses up its permits
-/// does not delay other frameworks, and a principal cannot multiply its permits by registering many frameworks.
+/// Limits concurrent operations, such as launches or checks, per framework and per principal. Each operation needs a
+/// permit from the semaphores of both. So a busy framework cannot take the permits of other frameworks, and a principal
+/// cannot get unlimited permits by registering many frameworks.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
     frameworks: Semaphores,
@@ -65,7 +66,7 @@ mod tests {
 
     use super::*;
 
-    /// Guards against a framework that takes all slots with checks that never end.
+    /// A framework whose checks never end must not use up the permits of other frameworks.
     #[tokio::test]
     async fn framework_with_endless_checks_delays_only_itself() {
         let places = FrameworkPermits::new(2);

@@ -39,8 +39,10 @@ pub struct Containerizer {
 }
 
 impl Containerizer {
-    /// Probes the host, locks the cgroup root, and connects to or starts the launcher. Container supervisors wait while
-    /// the `events` channel is full. Call [`recover`](Self::recover) next.
+    /// Starts the containerizer: detects the host's features, locks the agent's root cgroup, and connects to or starts
+    /// the launcher. Call [`recover`](Self::recover) next.
+    ///
+    /// Keep reading `events`: while that channel is full, the async tasks that supervise the containers are stalled.
     pub async fn start(
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
@@ -76,8 +78,8 @@ impl Containerizer {
         })
     }
 
-    /// Assigns the requested GPUs unless the container already has some, and returns their ids. Persist the ids before
-    /// the launch.
+    /// Assigns the requested GPUs unless the container already has some, and returns their ids. The caller must
+    /// checkpoint the ids before the launch, so that the assignment survives an agent restart.
     pub fn assign_gpus(
         &self,
         container: &ContainerId,
@@ -88,8 +90,8 @@ impl Containerizer {
         self.shared.gpus().assign(container, wanted)
     }
 
-    /// Like [`assign_gpus`](Self::assign_gpus), for a resource update. If too few GPUs are free, the container keeps
-    /// its current GPUs and the update fails.
+    /// Like [`assign_gpus`](Self::assign_gpus), but for a running container whose resources change. If too few GPUs are
+    /// free, returns the container's current GPUs. The resource update then fails, because their number does not match.
     pub fn reassign_gpus(&self, container: &ContainerId, resources: &Resources) -> Vec<String> {
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().resize(container, wanted).unwrap_or_else(|error| {
@@ -98,9 +100,11 @@ impl Containerizer {
         })
     }
 
-    /// Recovers every container that has a record from this boot, is known to the launcher or has a cgroup. Containers
-    /// missing from `records` are orphans and should be destroyed. Later changes arrive as events; an exit that is
-    /// returned here is not reported again.
+    /// Finds the containers that exist after an agent restart, resumes supervising them, and returns their states.
+    ///
+    /// A container is found if it has a checkpoint record from this boot, is known to the launcher, or has a cgroup.
+    /// Containers missing from `records` are orphans, which the caller should destroy. Later state changes arrive as
+    /// events. An exit that is returned here is not repeated as an event.
     pub async fn recover(
         &self,
         records: Vec<ContainerRecord>,
@@ -111,7 +115,8 @@ impl Containerizer {
         let found = found.unwrap_or(Err(StartError::Stopping))?;
         let observed = found.into_iter().map(|found| self.resume(found)).collect();
         self.shared.mailboxes.settle();
-        // Scan in the background, because there may be many old sandboxes.
+        // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do that in the
+        // background, because there may be many.
         let sandboxes = self.shared.sandboxes.clone();
         task::spawn_blocking(move || sandboxes.scan(&recorded));
         self.spawn(collect_images(
@@ -186,8 +191,8 @@ impl Containerizer {
         }
     }
 
-    /// Runs one check; answered by [`ContainerEvent::Checked`]. Returns `false` if the container is unknown or its
-    /// mailbox is too full.
+    /// Starts one check in a container. The result arrives as [`ContainerEvent::Checked`]. Returns `false` if the
+    /// container is unknown or has too many unprocessed requests.
     pub fn check(&self, container: &ContainerId, check: Check) -> bool {
         self.shared.mailboxes.send(container.as_str(), Message::Check(Box::new(check)))
     }

@@ -38,8 +38,8 @@ fn launcher() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT
         .get_or_init(|| {
-            // Cargo does not build other packages' binaries for a test. Build with the workspace's features, to match
-            // the launcher's own tests.
+            // Build the launcher here, because `cargo test` does not build the binaries of other packages.
+            // `--workspace` selects the same Cargo features as in the launcher's own tests.
             if let Some(cargo) = std::env::var_os("CARGO") {
                 let built = Command::new(cargo)
                     .args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"])

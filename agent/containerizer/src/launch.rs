@@ -121,7 +121,8 @@ impl Cancellation {
     }
 }
 
-/// Launches a container. Returns the launcher that will report the outcome. After an error the command never starts.
+/// Launches a container. Returns the connection to the launcher that received the request; that launcher later reports
+/// whether the command started. If this function fails, the command never starts.
 pub(crate) async fn launch(
     shared: Arc<Shared>,
     spec: ContainerSpec,

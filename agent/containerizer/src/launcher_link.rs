@@ -74,7 +74,9 @@ impl LauncherLink {
         Ok(client)
     }
 
-    /// Connects with retries: a launcher may die meanwhile, or a child of a dead launcher may still hold the lock.
+    /// Connects to the launcher, and starts it if necessary. Retries after a failure, because the launcher may die
+    /// during the attempt, or because a child of a dead launcher may still hold the lock file that a new launcher
+    /// needs.
     fn connect(&self) -> Result<Connection, SpawnError> {
         let mut pause = FIRST_PAUSE;
         for _ in 1..ATTEMPTS {

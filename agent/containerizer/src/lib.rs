@@ -17,7 +17,7 @@
 //! | [`isolators`] | Limits, selected by `--isolation` |
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
 //! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
-//! | `provisioner` | Leases and writable layers of containers with images |
+//! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
 //! | `checks` | Health checks |
 //! | [`host`] | Clock, memory and directories of the host |
 

@@ -66,7 +66,7 @@ pub(crate) struct ContainerTask {
 }
 
 impl ContainerTask {
-    /// Returns `None` if the container has a supervisor already.
+    /// Creates the supervisor of a container. Returns `None` if the container already has a supervisor.
     pub(crate) fn new(shared: &Arc<Shared>, id: ContainerId, sandbox: PathBuf) -> Option<Self> {
         Some(ContainerTask {
             mailbox: shared.mailboxes.add(id.clone())?,
@@ -119,8 +119,8 @@ impl ContainerTask {
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
-            // Defer the update: its volumes are mounted inside the container, which is possible only once the process
-            // exists.
+            // Defer a resource update that has volumes. Volumes can be mounted inside the container only once its
+            // process exists.
             (Message::Update(update), Requested) if update.has_volumes() => {
                 self.defer_update(*update)
             }

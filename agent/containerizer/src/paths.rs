@@ -9,6 +9,7 @@ pub struct ContainerPaths {
     pub sandbox: PathBuf,
     /// Path of the cgroup below each hierarchy's mount point, with a leading '/'.
     pub cgroup: String,
-    /// Name of the exit file, in the agent's runtime directory.
+    /// Name of the file in which the container's init records the exit status. The file is below the agent's runtime
+    /// directory.
     pub exit_file: String,
 }

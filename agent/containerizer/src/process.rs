@@ -1,4 +1,5 @@
-//! The first process of a container, which the agent watches by pidfd because it is not the parent.
+//! The first process of a container. The agent is not its parent and cannot call wait(2) for it, so the agent watches
+//! it through a pidfd.
 
 use std::fs::{self, File};
 use std::future;
@@ -65,11 +66,14 @@ impl Process {
             .min_by_key(|process| (process.start_time_ticks, process.pid))
     }
 
-    /// Opens the command's output pipes and log files. Returns `None` if the process has ended. Blocks for as long as
-    /// the task keeps a pipe locked.
+    /// Opens the command's output pipes and log files. Returns `None` if the process has ended.
+    ///
+    /// May block until the task is killed: opening a pipe needs the pipe's kernel lock, which a task can hold
+    /// indefinitely with splice(2).
     pub(crate) fn last_output(self) -> io::Result<Option<LastOutput>> {
         let output = LastOutput::of(self.pid);
-        // If the process still runs, its pid was not reused meanwhile.
+        // The files were opened by pid, so check afterwards that the process still runs. Otherwise the pid may have
+        // been reused, and the files may belong to another process.
         Ok(self.open()?.map(|_| output))
     }
 
@@ -103,14 +107,16 @@ impl ExitWatch {
     /// Waits until the process has ended. Cancel-safe.
     pub(crate) async fn ended(&mut self) {
         match &self.0 {
-            // A pidfd becomes readable when the process ends, and stays readable. A runtime error ends the wait too.
+            // A pidfd becomes readable when the process ends, and stays readable. An error from tokio is ignored and
+            // also ends the wait.
             Some(process) => drop(process.readable().await),
             None => future::pending().await,
         }
     }
 }
 
-/// Reads the exit file. Returns [`Ending::Unknown`] if init recorded no status.
+/// Reads the file in which the container's init records the command's exit status. Returns [`Ending::Unknown`] if the
+/// file has no status.
 pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
     match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
         Ok(Some(status)) => Ending::Status(status),

@@ -26,8 +26,9 @@ pub const IMAGES: &str = "images";
 /// Directory of the writable layers, in the work directory.
 const WRITABLE_LAYERS: &str = "rootfs";
 
-/// Id of the layer that is stacked on top of every image. It provides the mount points, so they need not be created for
-/// each container. It also hides symbolic links that an image has at those paths.
+/// Id of an extra overlay layer that the agent stacks on top of every image. The layer contains the mount points
+/// (`/proc`, `/sys`, …), so they need not be created for each container. It also hides any symbolic links that an image
+/// has at those paths.
 const MOUNT_POINT_LAYER: u64 = 0;
 const MOUNT_POINT_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/etc", SANDBOX_IN_IMAGE];
 /// Network configuration files that the agent provides to every container with an image.
@@ -101,14 +102,16 @@ impl Provisioner {
         self.directory.join(id.as_str())
     }
 
-    /// Describes the overlay of a root file system. Call [`create_root_layer`](Self::create_root_layer) before it is mounted.
+    /// Returns the overlayfs configuration of a container's root file system. Call
+    /// [`create_root_layer`](Self::create_root_layer) before the overlay is mounted.
     pub(crate) fn root_overlay(&self, id: &ContainerId, image: &Image) -> Overlay {
         let mut overlay = self.overlay(&self.directory_of(id), image);
         overlay.layers.push(MOUNT_POINT_LAYER);
         overlay
     }
 
-    /// Creates the writable layer of a root file system. `owner` is root in the container.
+    /// Creates the writable layer of a container's root file system. `owner` holds the host's user and group id of the
+    /// container's root user.
     pub(crate) fn create_root_layer(
         &self,
         id: &ContainerId,
@@ -122,7 +125,8 @@ impl Provisioner {
         create_writable_layer(&self.create_directory(id)?, owner)
     }
 
-    /// Creates the writable layer of the image volume with this number.
+    /// Creates the writable layer of an image volume (an image mounted as a volume), and returns the overlay to mount.
+    /// `number` distinguishes the image volumes of one container.
     pub(crate) fn volume_overlay(
         &self,
         id: &ContainerId,
@@ -193,7 +197,8 @@ impl Provisioner {
 /// Creates the upper and the work directory of an overlay in `directory`.
 fn create_writable_layer(directory: &Path, owner: Owner) -> Result<(), ProvisionError> {
     let upper = directory.join(OVERLAY_UPPER);
-    // The root of an overlay has the mode and the owner of its upper directory.
+    // Set the mode and the owner of the upper directory, because overlayfs gives them to the root directory of the
+    // mount.
     create_readable(&upper)
         .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
         .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))

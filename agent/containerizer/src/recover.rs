@@ -28,9 +28,9 @@ const LAUNCHERS_LOST: u32 = 3;
 pub(crate) struct Found {
     pub(crate) id: ContainerId,
     pub(crate) observed: Observed,
-    /// Path of the sandbox; empty for a container without a record.
+    /// Path of the sandbox; empty if the container has no checkpoint record.
     pub(crate) sandbox: PathBuf,
-    /// The running launcher is the container's parent and will report its exit.
+    /// True if the launcher that is running now is the parent of the container's process, and so will report its exit.
     pub(crate) has_launcher: bool,
 }
 
@@ -55,7 +55,8 @@ impl Found {
     }
 }
 
-/// Finds all containers and hands them to the isolators, the GPU allocator and eBPF accounting. Blocks.
+/// Finds the containers of the agent's previous run, and registers them with the isolators, the GPU allocator and eBPF
+/// accounting. Blocks.
 pub(crate) async fn recover(
     shared: Arc<Shared>,
     mut records: Vec<ContainerRecord>,
@@ -75,8 +76,8 @@ pub(crate) async fn recover(
     }
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
-    // If an exit status is missing, eBPF may have recorded it. Only in that case is eBPF accounting initialized during
-    // recovery.
+    // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
+    // status, because the eBPF program may have recorded that status.
     if all
         .iter()
         .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
@@ -197,7 +198,8 @@ fn observe_without_launcher(
     }
     let exit_file = shared.exit_path(id);
     Ok(match (process, recorded_ending(&exit_file)) {
-        // The exit file is created just before the request to the launcher, so the command may have been started.
+        // No process and no exit status were found, but the file for the exit status exists. The agent creates that
+        // file just before it sends the launch request, so the command may have run.
         (None, Ending::Unknown) if exit_file.exists() => {
             let message = "the agent and its launcher both exited while starting the command, so it \
                  is unknown whether the command ran; launch the task again";
@@ -239,7 +241,7 @@ fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) 
     }
 }
 
-/// Removes the exit files of unknown containers.
+/// Removes the exit status files of all containers that are not in `known`.
 fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
     let dir = shared.exit_dir();
     let entries = match fs::read_dir(&dir) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::chain;
 
-/// Maximum number of attempts. The pause doubles after each attempt, 2.5 s in total.
+/// Maximum number of attempts. The pause between attempts doubles each time, and all pauses add up to 2.5 s.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 

@@ -174,8 +174,8 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_open(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
-        // Not recursive, so that this fails if the directory exists. The group gets no access, because many users can share
-        // the group of a task's user.
+        // Create the sandbox non-recursively, so that an existing directory is an error. The mode gives the group no
+        // access, because other users may be in the same group as the task's user.
         DirBuilder::new()
             .mode(0o700)
             .create(&path)

@@ -53,7 +53,7 @@ pub enum SecretError {
     LargeValue { bytes: usize },
 }
 
-/// The source of referenced secrets.
+/// The place where the agent looks up the secrets that tasks refer to by name (`--secrets`).
 #[derive(Clone, Debug, Default)]
 pub enum Secrets {
     #[default]

@@ -27,7 +27,8 @@ use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::volumes::VolumeRoot;
 use crate::{ContainerizerConfig, DeviceGuard, StartError};
 
-/// Directory of the exit files, in the runtime directory.
+/// Subdirectory of the runtime directory with one file per container, in which the container's init records the exit
+/// status.
 const EXITS: &str = "exits";
 
 /// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
@@ -43,7 +44,8 @@ pub(crate) struct Shared {
     pub(crate) containers: Containers,
     pub(crate) cgroups: Cgroups,
     pub(crate) accounts: Accounts,
-    /// Containers that recovery found. They are kept here until eBPF accounting is initialized and takes them over.
+    /// The containers that recovery found, kept until the end of the agent's startup. eBPF accounting is then
+    /// initialized with this list.
     pub(crate) recovered_accounts: Mutex<Vec<(Holder, ContainerCgroup, Grant)>>,
     pub(crate) device_guard: OnceLock<DeviceGuard>,
     pub(crate) isolators: Isolators,

@@ -5,8 +5,9 @@
 //! | the agent's own | `<work_dir>/volumes/roles/<role>/<persistence id>` |
 //! | PATH, MOUNT | the same below the disk's root |
 //!
-//! Mesos hands a task the root of a MOUNT disk. That directory would outlive the volume, with the ACLs that its tasks have set and
-//! the descriptors that they hold, and it would contain the directory of destroyed volumes.
+//! Mesos uses the root directory of a MOUNT disk as the volume. Mezzo uses a subdirectory, because the root directory
+//! cannot be deleted with the volume. ACLs that tasks set on it and descriptors that they keep open would give access
+//! to the next volume. Tasks could also reach `volumes/.removed`, which holds destroyed volumes.
 //!
 //! As in Mesos, a `/` in a role becomes a space, which no role contains. A destroyed volume is moved atomically to
 //! `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted agent finishes the
@@ -43,7 +44,7 @@ pub use self::visible::VolumeRoot;
 
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
-/// Directory for destroyed volumes, in a disk's `volumes`.
+/// Subdirectory of a disk's `volumes` directory to which destroyed volumes are moved for deletion.
 const REMOVED: &str = ".removed";
 
 /// Failure to create or remove a volume.
@@ -134,7 +135,8 @@ impl Volumes {
             });
             match moved {
                 Ok(removed) => self.remover.remove(removed),
-                // The volume counts as destroyed anyway. Its name cannot be reused until an operator removes the data.
+                // The volume still counts as destroyed, although its directory could not be moved. A new volume with
+                // the same id cannot be created until an operator removes the data.
                 Err(error) => {
                     tracing::error!(%volume, %error, "could not remove the data of a destroyed volume")
                 }
@@ -208,7 +210,8 @@ fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     if !is_empty(path).map_err(failed)? {
         return Err(VolumeError::Occupied { path: path.clone() });
     }
-    // Sync the parents too, so that the new entries survive a power loss.
+    // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume survives a
+    // power loss.
     let mut directory = Some(path.as_path());
     for _ in 0..4 {
         let Some(known) = directory else { break };
@@ -245,7 +248,8 @@ fn rename_into(path: &Path, directory: &Path) -> io::Result<()> {
     for number in 0_u64.. {
         let to = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
-            // The name is taken, so try the next name. The number of pending deletions bounds the retries.
+            // Another directory that awaits deletion has this name, so try the next number. The loop ends, because the
+            // number of such directories is finite.
             Err(Errno::EEXIST) => {}
             done => return done.map_err(io::Error::from),
         }
@@ -334,8 +338,9 @@ mod tests {
         assert!(error.contains("has no 'root'"), "{error}");
     }
 
-    /// Regression test: a task's link named `.removed` made the agent delete files anywhere. A task could also keep a
-    /// descriptor of its destroyed volume, and read the next volume on the disk.
+    /// Regression test for two bugs. A task could create a symbolic link named `.removed` in its volume, and so make
+    /// the agent delete files anywhere. A task could also keep its volume's directory open after the volume was
+    /// destroyed, and read the next volume on that disk through the descriptor.
     #[test]
     fn volume_on_a_mount_disk_leaves_nothing_to_the_next_volume() {
         let [work, disk, victim] = [(); 3].map(|()| tempfile::tempdir().unwrap());

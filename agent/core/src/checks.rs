@@ -225,13 +225,15 @@ struct Started {
 }
 
 impl Started {
-    /// Returns the monotonic time `seconds` after the start, or now if that time has passed.
+    /// Returns the time on the monotonic clock that is `seconds` after the command's start, or the current time if that
+    /// is later.
     fn plus(self, seconds: f64) -> u64 {
         self.now.plus(seconds_of(seconds).saturating_sub(self.elapsed))
     }
 }
 
-/// Converts seconds from a message. Negative values and NaN become zero; huge values saturate.
+/// Converts a number of seconds from a protobuf field to a `Duration`. Negative values and NaN become zero; huge values
+/// saturate.
 fn seconds_of(seconds: f64) -> Duration {
     if seconds.is_nan() || seconds <= 0.0 {
         return Duration::ZERO;

@@ -114,7 +114,7 @@ impl Core {
         }
     }
 
-    /// Returns the owner of a container, unless that task or executor has ended.
+    /// Returns the task or executor that runs in the container, or `None` if that task or executor has ended.
     fn live_owner(&self, id: &ContainerId) -> Option<Owner> {
         let owner = self.containers.owner(id)?;
         (owner.current_container(&self.tasks, &self.executors) == Some(id)).then(|| owner.clone())
@@ -202,8 +202,8 @@ impl Core {
         }
     }
 
-    /// Recovers a container that was created during this boot and under the current agent id. Any other container that
-    /// still exists becomes an orphan.
+    /// Restores a container from its checkpoint record, if it was created during this boot and under the current agent
+    /// id. Any other container that still exists on the host is later destroyed as an orphan.
     pub(crate) fn recover_container(
         &mut self,
         record: ContainerRecord,

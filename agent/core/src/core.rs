@@ -39,7 +39,7 @@ pub struct Core {
     pub(crate) operations: Operations,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
-    /// Set while the disk is full: the error message for rejecting launches and operations.
+    /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
     pub(crate) shortage: Option<String>,
     pub(crate) ids: IdSource,
     pub(crate) statistics: Statistics,
@@ -137,10 +137,10 @@ impl Core {
         self.output.pop()
     }
 
-    /// Removes the view changes from the pending effects and returns them.
+    /// Removes the changes to the API's view of the agent (`ViewChange`) from the pending effects, and returns them.
     ///
-    /// Call this after [`Self::recover`]. The recovered view is derived from the checkpoint and the host's containers,
-    /// so the API can show it before the writes of the recovery are durable.
+    /// Call this after [`Self::recover`], so that the API can show the recovered state at once. That state comes from
+    /// the existing checkpoint and the host's containers, so it need not wait for the recovery's own checkpoint writes.
     pub fn take_views(&mut self) -> Vec<ViewChange> {
         self.output.take_views()
     }

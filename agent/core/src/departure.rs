@@ -1,8 +1,10 @@
 //! Leaving the cluster permanently: the agent unregisters, ends every task, and exits.
 //!
-//! The agent unregisters first, as a Mesos agent does on SIGUSR1, so frameworks need not wait for tasks that are lost anyway. If
-//! the agent is killed after that, its next start finds no identity, destroys the remaining containers and joins as a new agent.
-//! A disconnected agent keeps its identity until it reaches a master or all tasks have ended.
+//! The agent unregisters before it ends its tasks, as a Mesos agent does on SIGUSR1. Frameworks thus learn at once that
+//! the tasks are lost. Unregistering deletes the agent's id from the checkpoint. If the agent is killed after that, it
+//! destroys the remaining containers at its next start and joins as a new agent.
+//!
+//! A disconnected agent cannot unregister, so it keeps its id until it reaches a master or all tasks have ended.
 
 mod state;
 
@@ -65,7 +67,8 @@ impl Core {
         }
         self.departure.begin_unregistering(None);
         self.unregister();
-        // If no master is connected, the call above sent no `Unregister`. The agent leaves anyway.
+        // End the membership here too, because `unregister` does nothing if no master is connected. The agent then
+        // leaves without telling the master.
         self.departure.end_membership(&mut self.identity, &mut self.output);
         let keys = self.tasks.keys_where(|_, _| true);
         let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();

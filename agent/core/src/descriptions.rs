@@ -20,8 +20,8 @@ use crate::effect::Change;
 use crate::executors::ExecutorKey;
 use crate::tasks::TaskKey;
 
-/// Maximum size of a description inside a task or executor record. Ordinary descriptions fit, and so need no second
-/// record.
+/// Maximum size of a `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` that is stored inside a task's or executor's
+/// checkpoint record. Larger messages get a separate record. Typical messages are below this limit.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// The framework, task or executor that a [`DescriptionRecord`] describes.
@@ -81,8 +81,11 @@ struct StoredTask {
 }
 
 impl Descriptions {
-    /// Replaces the summaries in `tasks` and `executors` with the full descriptions. A record whose description is lost
-    /// stays `summarized`. Adds the deletions of unusable descriptions to `changes`.
+    /// Loads the separate `records` that hold large descriptions (`TaskInfo`, `ExecutorInfo`, `FrameworkInfo`). In
+    /// `tasks` and `executors`, replaces each summary (a shortened copy) with the full description.
+    ///
+    /// A task or executor whose separate record is missing or damaged keeps its summary. For each separate record that
+    /// is damaged or has no task or executor, adds a deletion to `changes`.
     pub(crate) fn recover(
         records: Vec<DescriptionRecord>,
         tasks: &mut [TaskRecord],
@@ -192,9 +195,10 @@ impl Descriptions {
         summary
     }
 
-    /// Like [`Self::store_framework`], for a task. If the task is `newly_queued` for its executor, its description
-    /// stays inline. An older release reads only the task record, so after a downgrade it would otherwise send the
-    /// summary to the executor instead of the real task.
+    /// Like [`Self::store_framework`], for a `TaskInfo`. If the task has just been queued for its executor
+    /// (`newly_queued`), the full `TaskInfo` stays in the task's record, whatever its size. This keeps a downgrade
+    /// safe: an older release reads only the task's record, and would send a summary found there to the executor as if
+    /// it were the real task.
     pub(crate) fn store_task(
         &mut self,
         key: &TaskKey,

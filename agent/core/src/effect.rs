@@ -24,15 +24,15 @@ use crate::tasks::memory_of_task;
 /// `after` wait behind it, so that, for example, a container is launched before it is signalled.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Writes changes to the checkpoint. The writes are numbered from 1. Other effects name such a number, a
-    /// *position*, in their `after` field to wait for that write.
+    /// Writes changes to the checkpoint. Each write has a sequence number, called its *position*, starting at 1.
+    /// Another effect can wait until a write is durable by putting that position into its `after` field.
     Persist(Persist),
     Send {
         link: LinkId,
         message: Box<AgentToMaster>,
         after: Position,
     },
-    /// Closes the link. The I/O shell may then reconnect.
+    /// Closes the connection to the master. The I/O shell may then reconnect.
     CloseLink {
         link: LinkId,
         reason: String,
@@ -122,7 +122,7 @@ pub enum Change {
     PutTask(FrameworkId, TaskId, Box<TaskRecord>),
     DeleteTask(FrameworkId, TaskId),
     PutUpdate(Box<UpdateRecord>),
-    /// Deletes the task's update with this number.
+    /// Deletes the task's stored status update with this sequence number.
     DeleteUpdate(FrameworkId, TaskId, u64),
     /// Stores a container's record. The code that carries out this effect fills in `sandbox`, `cgroup` and `exit_file`.
     PutContainer(Box<ContainerRecord>),

@@ -23,9 +23,9 @@ impl Core {
         {
             return;
         }
-        // Use a separate record even for a small `FrameworkInfo`. Recovery prefers that record to the copies in the
-        // task records, so those need no rewriting: a framework can have thousands, and can update itself arbitrarily
-        // often.
+        // Store the new `FrameworkInfo` in its own checkpoint record, even if it is small. Recovery prefers that record
+        // to the old copies inside the task records, so the task records need no rewriting. Rewriting them would be
+        // expensive: a framework can have thousands of tasks, and can update its info at any rate.
         let mut changes = Vec::new();
         self.descriptions.store_framework_separately(&id, &info, &mut changes);
         self.output.persist(changes);

@@ -1,4 +1,5 @@
-//! The agent's membership in the cluster: its id, and the counters that fence off stale masters and repeated launches.
+//! The agent's identity in the cluster: its id, the highest master term it has seen, and the position of the last
+//! launch. The term lets the agent reject a former leader, and the position lets it ignore duplicate launches.
 
 pub(crate) mod compatibility;
 
@@ -164,7 +165,8 @@ fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverErro
     }
     match compatibility::check(config.reconfiguration_policy, old, &new) {
         Ok(()) => Ok(true),
-        // An identity that `mezzo agent repair` reconstructed has only the id, so there is no configuration to compare.
+        // `mezzo agent repair` can rebuild a lost identity record, but only with the agent id. Such a record has no
+        // hostname and no old configuration to compare against, so keep the id.
         Err(_) if old.hostname.is_empty() => Ok(true),
         // No task survives a reboot. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
         Err(_) if record.boot_id != config.boot_id => Ok(false),

@@ -33,8 +33,9 @@ pub enum Input {
     },
     /// An event of a container.
     Container(ContainerEvent),
-    /// A call of an executor that has passed [`validate_call`](crate::validate_call). `stream` is the event stream that
-    /// SUBSCRIBE opens. `container` comes from the caller's token, if executors must authenticate.
+    /// An executor API call that has passed [`validate_call`](crate::validate_call). For SUBSCRIBE, `stream` identifies
+    /// the event stream that the call opens. If executors must authenticate, `container` is the container named in the
+    /// caller's token.
     ExecutorCall {
         request: RequestId,
         stream: Option<ExecutorStreamId>,

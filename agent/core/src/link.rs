@@ -140,8 +140,8 @@ impl Core {
         is_new
     }
 
-    /// Skips a malformed launch or operation, and closes the link. The next registration does not list the task or
-    /// operation, so the master ends it.
+    /// Skips a malformed launch or operation, and closes the connection to the master. The agent then registers again
+    /// without listing that task or operation, which makes the master mark it as ended.
     pub(crate) fn skip_malformed(&mut self, link: LinkId, reason: &str) {
         self.output.persist(vec![self.identity.last_launch_record()]);
         self.close_link(link, reason);

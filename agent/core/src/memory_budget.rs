@@ -57,14 +57,16 @@ impl<K: Ord + Clone> MemoryBudget<K> {
     }
 }
 
-/// A [`MemoryBudget`] for frameworks. Once the budget is used up, a framework also gets memory while its principal
-/// holds less than an equal share (the budget divided among the principals). Otherwise a principal with hundreds of
-/// frameworks could shrink the share of every other framework to almost nothing.
+/// A [`MemoryBudget`] for frameworks that also divides the memory among their principals. Once the budget is used up, a
+/// framework gets more memory if it stays within an equal share per framework, or if its principal stays within an
+/// equal share per principal. Without the second rule, a principal with hundreds of frameworks could shrink the share
+/// of every other framework to almost nothing.
 #[derive(Debug)]
 pub struct FrameworkBudget {
     frameworks: MemoryBudget<FrameworkId>,
     principals: MemoryBudget<Option<String>>,
-    /// The principal that is charged for each framework that holds memory. A framework can gain a principal later.
+    /// For each framework that holds memory, the principal that this memory is charged to. It is remembered because the
+    /// framework's principal can be set later, and freed memory must go back to the principal that was charged.
     charged: BTreeMap<FrameworkId, Option<String>>,
 }
 

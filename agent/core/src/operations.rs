@@ -3,7 +3,7 @@
 //! Reservations and volumes outlive tasks, frameworks, reboots and even the agent's membership. The agent applies an operation in
 //! these steps:
 //!
-//! 1. Validate the operation against the total, and drop it if the resources are missing.
+//! 1. Validate the operation against the agent's total resources. Drop it if the resources that it needs are missing.
 //! 2. Create the directories of new volumes. Later messages from the master wait meanwhile.
 //! 3. Sync the new total, the operation and its update to disk in a single write.
 //! 4. Move the directories of destroyed volumes away. Recovery repeats this step for unacknowledged operations, so that a later

@@ -1,4 +1,5 @@
-//! The queue of effects, and the positions of checkpoint writes.
+//! The queue of effects that the core asks `mezzo-agent` to carry out. Checkpoint writes are numbered, so that other
+//! effects can wait until a given write is durable.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use crate::invariants::Violation;
 #[derive(Debug)]
 pub(crate) struct Output {
     effects: VecDeque<Effect>,
-    /// Position of the latest [`Effect::Persist`].
+    /// Sequence number of the latest checkpoint write ([`Effect::Persist`]).
     position: Position,
 }
 

@@ -30,7 +30,7 @@ impl Core {
         self.report_with_uuid(now, key, uuid, status, changes);
     }
 
-    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task, in a single write.
+    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task. Both updates are stored in one checkpoint write.
     pub(crate) fn report_running(&mut self, now: Now, key: &TaskKey, mut changes: Vec<Change>) {
         let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
         let uuid = self.ids.next_uuid();
@@ -54,7 +54,8 @@ impl Core {
         if is_terminal(status.state()) {
             former_executor = task.executor_key(key);
             *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
-            // A command task has no separate executor, so its end also counts as the end of an executor.
+            // The agent itself acts as the executor of a command task, so the metrics also count the end of such a task
+            // as the end of an executor.
             self.statistics.executors_ended += u64::from(former_executor.is_none());
         }
         if self.add_update(now, key, uuid, status, &mut changes) {
@@ -78,7 +79,7 @@ impl Core {
         changes: &mut Vec<Change>,
     ) -> bool {
         status.uuid = Some(Bytes::copy_from_slice(uuid.as_bytes()));
-        // A slice would keep the whole received message in memory.
+        // Copy `data`. It shares the buffer of the received message, and would keep that whole buffer in memory.
         status.data = status.data.map(|data| Bytes::copy_from_slice(&data));
         let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
             return false;

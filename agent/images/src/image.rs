@@ -10,7 +10,8 @@ use crate::reference::Reference;
 use crate::store::Layer;
 use crate::users::{Accounts, ImageUser, UserError};
 
-/// Estimated memory of the index entries of an image, and of each of its layers.
+/// Estimated memory overhead of a stored image in the store's in-memory index: `ENTRY_BYTES` per image, plus
+/// `LAYER_BYTES` per layer.
 const ENTRY_BYTES: usize = 1024;
 const LAYER_BYTES: usize = 256;
 
@@ -38,7 +39,7 @@ pub(crate) struct Content {
     pub(crate) config: ImageConfig,
     pub(crate) accounts: Accounts,
     pub(crate) layers: Vec<Arc<Layer>>,
-    /// Approximate memory that the image takes in the index.
+    /// Approximate memory that the image takes in the store's in-memory index.
     pub(crate) memory_bytes: usize,
     digest: String,
     layer_numbers: Vec<u64>,

@@ -3,15 +3,16 @@
 //!
 //! - [`Images::pull`] turns a [`Reference`] into an [`Image`]: read-only layer directories for an overlay mount, and
 //!   the image's configuration.
-//! - An [`Image`] is a lease in memory. [`Images::hold`] adds a lease that survives a restart.
+//! - A lease protects data from garbage collection. An [`Image`] value acts as a lease until it is dropped.
+//!   [`Images::hold`] adds a lease that survives a restart.
 //! - [`Images::collect`] and [`Images::prune`] remove data without a lease.
-//! - [`Images::cached_file`] keeps the fetcher's downloads under the same rules.
+//! - [`Images::cached_file`] caches files downloaded for tasks' URIs, with the same leases and garbage collection.
 //!
 //! # Directory
 //! | Path | Content |
 //! |---|---|
 //! | `records/` | Records of layers, images, leases and cached files |
-//! | `layers/N/` | An unpacked layer; `layers/0` belongs to the caller |
+//! | `layers/N/` | An unpacked layer; `layers/0` is reserved for the containerizer's own layer |
 //! | `blobs/` | Downloads that are incomplete or not unpacked yet |
 //! | `files/N` | A cached file |
 //!

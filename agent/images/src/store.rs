@@ -66,9 +66,9 @@ impl ImageStore {
     }
 }
 
-/// Generates numbers that serve as file and directory names. A number is not reused while the store is open.
-/// Otherwise the record of a deleted layer could reappear after a power loss, and refer to the directory of a
-/// different layer.
+/// Generates numbers that serve as file and directory names. A number is not reused while the store is open, because a
+/// power loss can undo the deletion of a layer's database record. If the number had been reused, the restored record
+/// would point to the directory of a different layer.
 #[derive(Default)]
 struct Counter {
     highest: AtomicU64,

@@ -42,8 +42,8 @@ pub(crate) fn blocking<T: Send + 'static>(
         match task.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,
             Err(Ok(panic)) => resume_unwind(panic),
-            // The task was cancelled because the runtime is shutting down. Wait until the runtime drops the caller
-            // too.
+            // Tokio cancelled the blocking task because the runtime is shutting down. There is no result to return, so
+            // stay pending until the runtime drops this future too.
             Err(Err(_)) => pending().await,
         }
     }

@@ -92,7 +92,8 @@ mod tests {
 
     use super::*;
 
-    /// Regression test: one tar header filled the disk, and cancelling the pull did not stop it.
+    /// Regression test: a tar entry without content, such as a hard link to a large file of a lower layer, could write
+    /// enough data to fill the disk. Cancelling the pull did not stop that write.
     #[test]
     fn reserves_space_for_data_that_is_not_in_the_archive() {
         let lower = TempDir::new().unwrap();

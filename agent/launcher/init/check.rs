@@ -1,8 +1,8 @@
-//! Supervises the command of a check: reports its exit status and kills its descendants.
+//! Supervises the command of a check, such as a health check: reports its exit status and kills its descendants.
 //!
-//! The agent holds the other end of the status socket, which closes on a timeout or when the agent dies. Then, or when
-//! the command exits, all descendants are killed. This process is a subreaper, so every descendant eventually appears
-//! in its list of children.
+//! All descendants are killed when the command exits, or when the agent's end of the status socket closes. That end
+//! closes when the check times out or the agent dies. This process is a subreaper, so every descendant eventually
+//! appears in its list of children.
 
 use core::mem::MaybeUninit;
 
@@ -17,7 +17,8 @@ const SIGKILL: i32 = 9;
 /// has been read again.
 const LIST_SIZE: usize = 1024;
 
-/// Supervises the command, and exits when it and all its descendants are gone.
+/// Copies the command's output until the command exits or the agent closes the status socket. Then kills all remaining
+/// descendants and exits.
 pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
     loop {
         let unwanted = output.copy_until(signals, STATUS_FD);
@@ -25,7 +26,7 @@ pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
         while let Some((pid, status)) = syscall::reap() {
             if pid == command {
                 output.copy_rest();
-                // Report first: killing the descendants may take a long time.
+                // Report the command's status before killing its descendants, because that may take a long time.
                 syscall::write(STATUS_FD, &record(KIND_ENDED, 0, 0, status));
                 end(command);
             }
@@ -37,13 +38,15 @@ pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
     end(command)
 }
 
-/// Kills all descendants. Parents go first, so that they cannot fork again.
+/// Kills all descendants and exits. Works down the process tree one generation at a time, so that no surviving parent
+/// can replace a killed child.
 fn end(command: i32) -> ! {
     loop {
         // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
         let mut list = MaybeUninit::<[u8; LIST_SIZE]>::uninit();
         let Some(list) = syscall::read_file(c"/proc/thread-self/children", &mut list) else {
-            // The kernel was built without CONFIG_PROC_CHILDREN.
+            // The list of children is unavailable if the kernel was built without CONFIG_PROC_CHILDREN. Fall back to
+            // killing the command's process group.
             syscall::signal_group(command, SIGKILL);
             syscall::exit(0);
         };

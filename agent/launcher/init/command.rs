@@ -15,7 +15,7 @@ const ESTALE: i32 = 116;
 /// Search path if the environment has no `PATH`, as in execvp(3).
 const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
 
-/// Maximum path length, including the terminating zero.
+/// Maximum path length, including the terminating NUL byte.
 const PATH_MAX: usize = 4096;
 
 /// Size of the child's stack between vfork and exec. Only the pages that the child touches cost memory.
@@ -69,8 +69,8 @@ impl<'o> Command<'o> {
         let command = shared.cast::<Command<'_>>();
         syscall::new_session();
         syscall::unblock_all_signals();
-        // SAFETY: `shared` points to the `Command` of `spawn`, whose thread is suspended until this child calls exec or
-        // exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
+        // SAFETY: `shared` points to the `Command` that `spawn` created. The parent is suspended in `spawn` until this
+        // child calls exec or exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
         unsafe {
             (*command).output.redirect();
             let errno = execute((*command).argv, (*command).environment);
@@ -118,7 +118,7 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
     }
 }
 
-/// Executes one path. As in execvp(3), a text file without `#!` is run by the shell.
+/// Executes the file at `path`. As in execvp(3), a text file without `#!` is run by the shell.
 unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const *const u8) -> i32 {
     // SAFETY: the arrays are as `Command::spawn` requires. For a script, the shell and the script's path overwrite
     // `argv[1]` and `argv[2]`, which both exist.
@@ -136,7 +136,7 @@ unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const 
 
 unsafe fn variable(environment: *const *const u8, name: &[u8]) -> Option<&'static [u8]> {
     let mut entry = environment;
-    // SAFETY: a null-terminated array of C strings.
+    // SAFETY: `environment` is a null-terminated array of C strings.
     unsafe {
         while !(*entry).is_null() {
             if let Some(value) = bytes(*entry).strip_prefix(name) {

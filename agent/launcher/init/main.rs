@@ -1,9 +1,9 @@
-//! `mezzo-init`: process 1 of a container, and the only helper a task has.
+//! `mezzo-init`: process 1 of a container, and the only helper process that runs alongside a task.
 //!
-//! It runs one command in a session of its own, passes signals on to it (process 1 of a pid namespace ignores SIGTERM
-//! by default, so a bare command there could not be asked to end), reaps orphans, appends the command's output to the
-//! log files, and writes the command's wait status to a file opened beforehand, so that the status is known even if
-//! agent and launcher are dead. Then init exits, which ends the pid namespace.
+//! Init runs one command in a new session and forwards signals to it. The command cannot be process 1 itself, because
+//! process 1 of a pid namespace ignores SIGTERM by default. Init also reaps orphans and appends the command's output to
+//! the log files. When the command ends, init writes its wait status to the *exit file*, which preserves the status
+//! even if the agent and the launcher are dead. Then init exits, which ends the pid namespace.
 //!
 //! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
 //! signals them and waits until all have exited. The agent kills the rest after the grace period.
@@ -61,12 +61,14 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         let argv = stack.add(1).cast::<*const u8>();
         (argc, argv, argv.add(argc + 1).cast_const())
     };
-    // The launcher always passes the program and its argv[0].
+    // The launcher always passes at least three arguments: init's own name, the program to run, and that program's
+    // `argv[0]`.
     if argc < 3 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
-    // Block all signals. Process 1 of a namespace never sees a signal that it has no handler for, unless the signal is
-    // blocked and therefore queued. The launcher has already blocked them before the exec.
+    // Block all signals, so that the kernel queues them for the signalfd. Otherwise it would discard them, because
+    // process 1 of a pid namespace receives no signal for which it has no handler. To cover the time before this line,
+    // the launcher has already blocked them before the exec.
     syscall::block_all_signals();
     // SAFETY: argv[0] is a C string.
     let name = unsafe { command::bytes(*argv) };
@@ -74,14 +76,16 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::set_name(if checks { CHECK_NAME } else { INIT_NAME });
     let has_namespace = syscall::own_pid() == 1;
     if !has_namespace {
-        // Adopt orphans even without a pid namespace.
+        // Without a pid namespace this process is not pid 1, so it adopts orphaned descendants only as a subreaper.
         syscall::become_subreaper();
     }
     syscall::set_close_on_exec(STATUS_FD);
-    // A check has no exit file.
+    // Map the exit file, which will receive the command's wait status. The supervisor of a check (such as a health
+    // check) has no exit file, because it reports the status on a socket.
     let record = if checks { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     syscall::close(EXIT_FD);
-    // Open the pipes before the signalfd: the agent relies on their descriptor numbers (`src/last_output.rs`).
+    // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
+    // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
     let output = if name == TERMINAL_NAME.to_bytes() { Output::open_terminal() } else { Output::open() };
     let (record, mut output, signals) =
         match (record, output, syscall::signal_descriptor()) {
@@ -99,7 +103,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
             if checks {
                 syscall::exit(EXIT_NOT_EXECUTED);
             }
-            // If the launcher has died, the agent learns of the failure only from the exit file.
+            // Write the failure to the exit file too. If the launcher has died, the report on the status pipe is lost,
+            // and the exit file is the agent's only source.
             write_ending(record, EXIT_NOT_EXECUTED << 8);
             syscall::exit(EXIT_NOT_EXECUTED);
         }
@@ -129,8 +134,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                         if pid == command {
                             ending = Some(status);
                             if let Some(youngest) = asked {
-                                // Record the status now: the agent may kill init while it waits for the remaining
-                                // processes.
+                                // Write the exit file now, before waiting for the remaining processes, because the
+                                // agent may kill init during that wait.
                                 write_ending(record, status);
                                 processes::signal_others(command, youngest, SIGTERM);
                             }

@@ -1,11 +1,12 @@
 //! Copies the command's output to the log files.
 //!
-//! The command writes into pipes, and this process appends what comes to the files. If the command had the files themselves, every
-//! `> /dev/stdout` in a script would empty them: programs that open a file by name may truncate it.
+//! The command writes into pipes, and this process appends the data to the log files. If the command's stdout were the
+//! log file itself, every `> /dev/stdout` in a script would reopen that file and truncate it.
 
 use crate::syscall::{self, PollFd};
 
-/// Size of the copy buffer. Untouched pages use no memory.
+/// Size of the buffer for copying output from the pipes to the log files. Only the pages that are written to cost
+/// memory.
 const BUFFER_SIZE: usize = 16 * 1024;
 /// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
 /// processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum size, 1 MiB.
@@ -53,8 +54,8 @@ impl Output {
         }
     }
 
-    /// Copies output until `signals` or `agent` is readable, and returns whether `agent` is. A negative `agent` is
-    /// ignored.
+    /// Copies output to the log files until the signalfd `signals` or the socket `agent` is readable or closed. Returns
+    /// true if `agent` is. Pass a negative `agent` to wait only for signals.
     pub fn copy_until(&mut self, signals: i32, agent: i32) -> bool {
         loop {
             let [stdout, stderr] = self.readers;

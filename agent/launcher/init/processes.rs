@@ -35,8 +35,8 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
         }
         let mut at = 0;
         while at < length {
-            // SAFETY: the kernel has written whole entries up to `length`. Each begins at a multiple of eight bytes, and its name
-            // is a C string.
+            // SAFETY: the kernel has written whole directory entries up to `length`. Each entry is aligned to eight
+            // bytes, and its name is a C string.
             let (size, name) = unsafe {
                 let entry = start.add(at);
                 (entry.add(LENGTH_AT).cast::<u16>().read(), command::bytes(entry.add(NAME_AT)))
@@ -52,7 +52,8 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     syscall::close(directory);
 }
 
-/// Parses a process id. Returns `None` unless the text is a number greater than 1.
+/// Parses a decimal pid. Returns `None` for other text, and for 0 and 1, so that callers never signal their own process
+/// group or init.
 pub fn number(text: &[u8]) -> Option<i32> {
     let mut value = 0i32;
     for &digit in text {

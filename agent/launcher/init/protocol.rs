@@ -3,22 +3,23 @@
 //! Besides the standard streams, `mezzo-init` inherits `EXIT_FD`, the exit file open for reading and writing, and
 //! `STATUS_FD`, the write end of a pipe. One record on that pipe reports the outcome of the launch.
 //!
-//! Arguments: `argv[0]` is `INIT_NAME`, `argv[1]` the program to run (looked up in the `PATH` of
-//! the environment where it has no slash), `argv[2..]` the command's own argument vector.
+//! Arguments: `argv[0]` is `INIT_NAME`, `argv[1]` is the program to run, and `argv[2..]` is the command's own argument
+//! vector. A program name without a slash is looked up in `PATH`.
 //!
-//! Exit file: the raw status of wait(2) as decimal text and a line feed, in the first `EXIT_RECORD_SIZE` bytes. The
-//! file is filled with blanks in advance, so that the status can be written on a full disk. Bytes without a line feed
-//! mean that no status was recorded. `mezzo-init` maps these bytes and closes the descriptor, so that a compromised
-//! init cannot grow the file.
+//! The exit file receives the command's raw status of wait(2), as decimal text and a line feed, in its first
+//! `EXIT_RECORD_SIZE` bytes. The file is filled with spaces in advance, so that the status can be written on a full
+//! disk. If the line feed is missing, no status was recorded. `mezzo-init` maps these bytes and closes the descriptor,
+//! so that a compromised init cannot grow the file.
 
 /// The `argv[0]` of a container's init, and its name in process lists.
 pub const INIT_NAME: &core::ffi::CStr = c"mezzo-init";
 
-/// First argument of an init that gives its command a pseudo-terminal. Its process name is still `INIT_NAME`.
+/// The `argv[0]` that makes `mezzo-init` give its command a pseudo-terminal. The process name is still `INIT_NAME`.
 pub const TERMINAL_NAME: &core::ffi::CStr = c"mezzo-init-tty";
 
-/// First argument and process name of a check's supervisor. A check has no exit file. Its status pipe is a socket that
-/// also carries the exit status; closing the socket kills the command.
+/// The `argv[0]` that makes `mezzo-init` supervise a check, such as a health check; also its process name then. In this
+/// mode there is no exit file. `STATUS_FD` is a socket that also carries the command's wait status, and the agent kills
+/// the command by closing its end of that socket.
 pub const CHECK_NAME: &core::ffi::CStr = c"mezzo-check";
 
 /// Descriptor number of the exit file, to which init writes the command's wait status.
@@ -30,25 +31,28 @@ pub const EXIT_RECORD_SIZE: usize = size_of::<u64>();
 /// Descriptor number of the pipe on which init reports the outcome of the launch.
 pub const STATUS_FD: i32 = 4;
 
-/// Size of a [`Record`] on the pipe: `[kind, step, index, 0]`, then the errno, little endian.
+/// Size of a report on `STATUS_FD` (see `record`): the bytes `[kind, step, index, 0]`, then the errno in little-endian
+/// order.
 pub const RECORD_SIZE: usize = 8;
 
-/// The command has started: its exec succeeded.
+/// Kind of status record: the command has started, which means that its exec succeeded.
 pub const KIND_STARTED: u8 = 1;
 
-/// A launch step failed.
+/// Kind of status record: a step of the launch failed.
 pub const KIND_FAILED: u8 = 2;
 
-/// The command of a check ended; the raw status of wait(2) is in the place of the errno.
+/// Kind of status record: the command of a check, such as a health check, has ended. The record's errno field holds the
+/// raw status of wait(2).
 pub const KIND_ENDED: u8 = 3;
 
-/// Step reported by `mezzo-init` if it cannot map the exit file.
+/// Value of a failure record's `step` field if `mezzo-init` cannot set itself up, for example map the exit file.
 pub const STEP_INIT: u8 = 12;
 
-/// Step reported by `mezzo-init` if it cannot execute the command.
+/// Value of a failure record's `step` field if `mezzo-init` cannot execute the command.
 pub const STEP_EXEC: u8 = 14;
 
-/// Encodes a status record.
+/// Encodes a report for `STATUS_FD`. `kind` is a `KIND_*` constant. For a failure, `step` names the launch step that
+/// failed, and `index` the item within that step, such as a cgroup.
 pub const fn record(kind: u8, step: u8, index: u8, errno: i32) -> [u8; RECORD_SIZE] {
     let errno = errno.to_le_bytes();
     [kind, step, index, 0, errno[0], errno[1], errno[2], errno[3]]

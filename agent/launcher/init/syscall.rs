@@ -66,7 +66,7 @@ pub fn own_pid() -> i32 {
 }
 
 pub fn close(fd: i32) {
-    // SAFETY: this program handles descriptors as plain numbers, so no owner is invalidated.
+    // SAFETY: this program has no `OwnedFd` or similar type that relies on the descriptor staying open.
     unsafe { call(number::CLOSE, [fd as usize, 0, 0, 0]) };
 }
 
@@ -75,8 +75,8 @@ pub fn set_close_on_exec(fd: i32) {
     unsafe { call(number::FCNTL, [fd as usize, F_SETFD, FD_CLOEXEC, 0]) };
 }
 
-/// Writes all bytes, and drops the rest on an error such as a closed pipe or a full disk. SIGPIPE is blocked and stays
-/// pending until it is discarded.
+/// Writes `bytes` to `fd`. On an error, such as a full disk, silently drops the unwritten bytes. A closed pipe also
+/// raises SIGPIPE, which stays pending because this process blocks all signals.
 pub fn write(fd: i32, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         // SAFETY: the kernel reads `bytes`.
@@ -99,7 +99,8 @@ pub unsafe fn read(fd: i32, buffer: *mut u8, size: usize) -> isize {
     unsafe { call(number::READ, [fd as usize, buffer as usize, size, 0]) }
 }
 
-/// Makes a pipe that all users may open by name. Returns its ends for reading and for writing, or the errno.
+/// Creates a pipe with mode 0666, so that any user can reopen it through a path such as `/dev/stdout`. Returns the read
+/// end and the write end, or the errno.
 pub fn pipe() -> Result<(i32, i32), i32> {
     let mut ends = [0i32; 2];
     let out = &raw mut ends;
@@ -134,12 +135,12 @@ pub fn set_controlling_terminal(terminal: i32) {
 
 /// Makes `number` a copy of `fd` that survives exec.
 pub fn duplicate(fd: i32, number: i32) {
-    // SAFETY: this program handles descriptors as plain numbers, so no owner is invalidated.
+    // SAFETY: this program has no `OwnedFd` or similar type that relies on the replaced descriptor staying open.
     unsafe { call(number::DUP3, [fd as usize, number as usize, 0, 0]) };
 }
 
-/// Maps the record of the exit file, which is open for reading and writing. The mapping stays when the descriptor is closed.
-/// Returns the errno on failure.
+/// Maps the first `EXIT_RECORD_SIZE` bytes of the exit file, where init will write the command's wait status. `fd` must
+/// be open for reading and writing, and may be closed afterwards. Returns the errno on failure.
 pub fn map_record(fd: i32) -> Result<*mut u64, i32> {
     let protection = PROT_READ | PROT_WRITE;
     let arguments = [0, EXIT_RECORD_SIZE, protection, MAP_SHARED, fd as usize, 0];
@@ -155,7 +156,8 @@ pub fn change_directory(path: &CStr) {
     unsafe { call(number::CHDIR, [path.as_ptr() as usize, 0, 0, 0]) };
 }
 
-/// Forbids other processes of the same user to trace this process, to read its memory and to take its descriptors.
+/// Makes this process non-dumpable, so that other processes of the same user cannot trace it, read its memory or take
+/// its descriptors.
 pub fn forbid_tracing() {
     // SAFETY: no pointer arguments.
     unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, 0, 0, 0]) };

@@ -1,7 +1,7 @@
 //! Messages as packets of a SOCK_SEQPACKET socket.
 //!
 //! The first byte of a packet is 0 if the message follows inline, or 1 if the message is in a memfd that is passed as
-//! the first descriptor. A command with its environment may exceed the socket's packet size.
+//! the first descriptor. The memfd is needed because a command with its environment may not fit into one packet.
 
 use std::fs::File;
 use std::io;

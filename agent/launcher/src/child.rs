@@ -32,7 +32,8 @@ pub(crate) struct ChildContext {
     pub init: OwnedFd,
     /// Soft and hard limit of open files that the launcher itself was started with.
     pub open_files: (rlim_t, rlim_t),
-    /// The launcher has a negative OOM score adjustment, which containers must not inherit.
+    /// True if the launcher has a negative OOM score adjustment. Its children must then reset the adjustment, so that
+    /// containers do not inherit it.
     pub oom_protected: bool,
 }
 
@@ -137,13 +138,14 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
 /// Moves this process into a network with only a loopback interface.
 fn isolate_network() -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNET)?;
-    // Let unprivileged processes bind all ports. The namespace belongs to the host's root, so a task could never have
-    // the capability to bind ports below 1024.
+    // Let unprivileged processes bind ports below 1024. The host's user namespace owns this network namespace, so a
+    // task in its own user namespace cannot have `CAP_NET_BIND_SERVICE` here.
     std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
     bring_loopback_up()
 }
 
-/// Waits while the agent's isolators act inside the container. If the agent ends meanwhile, the command must not start.
+/// Tells the agent that the container is ready for its isolators, and waits for the agent's reply that they have
+/// finished. Fails if the agent exits meanwhile, so that the command does not start without isolation.
 fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     write(socket, &[0])?;
     match read(socket, &mut [0])? {
@@ -185,12 +187,14 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 
 /// Starts a command, such as a health check, in a running container. Runs in a temporary child of the launcher, which
 /// joins the container's cgroups and namespaces and forks the command's process there. Returns the exit code of the
-/// temporary child. Failures are written to the request's report socket.
+/// temporary child. Reports failures on the socket `plan.report`.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let failed = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
     let entered = || -> Result<i32, Failure> {
         join(&plan.cgroup_procs)?;
-        // If the pid is reused while its directory is read, `fork_beside` fails, because the process has ended.
+        // The container's process could exit, and its pid be reused, while its `/proc` directory is read below. That is
+        // harmless: `fork_beside` uses the pidfd and would then fail, so data of the wrong process is never used for a
+        // command.
         let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
         // killer.
@@ -217,7 +221,7 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
 /// Returns the directory in `/proc` of the process that `pidfd` refers to.
 fn proc_directory(pidfd: BorrowedFd<'_>) -> io::Result<PathBuf> {
     let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()))?;
-    // The kernel shows -1 for a process that has ended.
+    // For a process that has ended, the kernel shows the pid -1, which fails to parse and so results in `ESRCH`.
     let pid = info.lines().find_map(|line| line.strip_prefix("Pid:")?.trim().parse::<u32>().ok());
     pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).ok_or_else(|| Errno::ESRCH.into())
 }
@@ -235,15 +239,16 @@ fn beside(plan: &EnterPlan, environment: &[CString], child_context: &ChildContex
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
-        // Without a user namespace, enter the sandbox while still root, because the user may lack access to its parent
-        // directories. With a user namespace the container has an image, whose paths the task controls. Then enter the
-        // sandbox only after switching to the user.
+        // Without a user namespace, change to the sandbox directory while still root, because the task's user may lack
+        // access to its parent directories. A container with a user namespace has an image, so the task controls where
+        // the path leads. In that case, switch to the task's user first, so that the path is not resolved as root.
         if !plan.user_namespace {
             enter_sandbox()?;
         }
         plan.credentials().apply()?;
-        // Changing the user has just reset the dumpable flag to fs.suid_dumpable. With the value 1, the task could read
-        // this process's copy of the launcher's memory.
+        // Make this process non-dumpable. Changing the user has just reset the dumpable flag to the sysctl
+        // `fs.suid_dumpable`. If that sysctl is 1, the task could read this process's memory, which is a copy of the
+        // launcher's.
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
         if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };
@@ -251,10 +256,11 @@ fn beside(plan: &EnterPlan, environment: &[CString], child_context: &ChildContex
         report(plan.report.as_fd(), failure);
         return 255;
     }
-    // Open the output file only now, with the permissions of the task's user, because the task can replace that file.
+    // Open the output file only after switching to the task's user. The task can replace that file, and could otherwise
+    // make root open a file that the task may not write.
     let opened = appended(&plan.output);
     if !plan.working_directory.is_empty() {
-        // The task may have removed the directory. Then the command runs in the sandbox.
+        // Ignore a failure: if the task has removed its working directory, the command runs in the sandbox instead.
         let _ = chdir(plan.working_directory.as_c_str());
     }
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);

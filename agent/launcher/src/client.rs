@@ -54,7 +54,7 @@ type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub pid: i32,
-    /// Format of the state that the launcher writes during an upgrade.
+    /// Version of the format in which the launcher passes its state to the new binary during an in-place upgrade.
     pub format: u32,
 }
 
@@ -151,7 +151,7 @@ impl LauncherClient {
         .map(|_| ())
     }
 
-    /// Lists all containers that are live or not yet forgotten, ordered by id.
+    /// Lists the containers, ordered by id. An ended container stays in the list until `forget` is called for it.
     pub fn list(&self) -> Outcome<Vec<Container>> {
         wait(|callback| {
             self.request(Call::List(Empty {}), &[], Waiting::Listing(Vec::new(), callback));
@@ -169,27 +169,28 @@ impl LauncherClient {
         self.simple(Call::Signal(container_call(container, signal)))
     }
 
-    /// Kills the container's first process, which ends its whole pid namespace. Without a pid namespace the command
-    /// survives, so the caller must kill the cgroup.
+    /// Kills the container's first process. If the container has a pid namespace, the kernel then kills all its other
+    /// processes. Otherwise they survive, and the caller must kill them through the container's cgroup.
     pub fn kill(&self, container: &str) -> Outcome<()> {
         self.simple(Call::Kill(container_call(container, 0)))
     }
 
-    /// Returns the launcher's identity. Launchers without upgrade support refuse with `Invalid`.
+    /// Returns the launcher's pid and the version of its state format. An old launcher that does not support in-place
+    /// upgrades refuses this call with `Invalid`.
     pub fn hello(&self) -> Outcome<Identity> {
         wait(|callback| self.request(Call::Hello(Empty {}), &[], Waiting::Hello(callback)))
     }
 
-    /// Makes the launcher exec `program`, which inherits all connections and containers and sends the reply. After a
-    /// refusal the old launcher keeps running. [`Launcher::upgrade`](crate::Launcher::upgrade) checks compatibility
-    /// first.
+    /// Upgrades the launcher in place by making it exec `program`. The new launcher inherits all connections and
+    /// containers, and replies to this call. If the call is refused, the old launcher keeps running.
+    /// [`Launcher::upgrade`](crate::Launcher::upgrade) also checks beforehand that `program` is compatible.
     pub fn upgrade(&self, program: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::Upgrade(Empty {});
         wait(|callback| self.request(call, &[program], Waiting::Done(callback))).map(|_| ())
     }
 
-    /// Makes the launcher keep `socket` open until it ends or gets another socket. This reserves the agent's port while the
-    /// agent is down.
+    /// Makes the launcher keep `socket` open until the launcher exits or this call passes another socket. This stops
+    /// other processes from taking the agent's port while the agent is down.
     pub fn hold_port(&self, socket: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::HoldPort(Empty {});
         wait(|callback| self.request(call, &[socket], Waiting::Done(callback))).map(|_| ())
@@ -247,7 +248,7 @@ impl Drop for LauncherClient {
         // Wakes the reader thread, which then exits. This fails only if the peer has already closed the socket.
         let _ = shutdown(self.socket.as_raw_fd(), Shutdown::Both);
         if let Some(reader) = self.reader.take() {
-            // If a callback held the last handle, this runs on the reader thread, which must not join itself.
+            // If a callback drops the client, this code runs on the reader thread, which must not join itself.
             if reader.thread().id() != thread::current().id() {
                 let _ = reader.join();
             }

@@ -101,8 +101,8 @@ impl ConfinementPlan {
         forbid(&self.sandbox, Forbidden::Privileges)?;
         chdir(self.sandbox.as_c_str())?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
-            // Cover the path with a directory of the ramfs. The bind mount is read-only, because the ramfs mount is
-            // read-only.
+            // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount inherits the read-only
+            // flag of the ramfs mount.
             let covered = match mount(
                 Some(cover.as_deref().unwrap_or(&empty)),
                 path.as_c_str(),
@@ -122,8 +122,8 @@ impl ConfinementPlan {
         Ok(())
     }
 
-    /// Creates a directory that will cover `hidden`, with mount points for the container's volumes. Returns `None` if
-    /// `hidden` contains no such volume.
+    /// Creates the directory that will be mounted over `hidden` to hide it. The directory holds only mount points for
+    /// the container's volumes below `hidden`. Returns `None` if there is no such volume.
     fn make_cover(&self, number: usize, hidden: &CStr) -> io::Result<Option<Vec<u8>>> {
         let ways = self.volumes.iter();
         let mut ways =

@@ -13,7 +13,8 @@ use crate::wire::EnterCall;
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
     /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
-    /// An older launcher ignores `user_namespace`, and would treat the container's id 0 as the host's root.
+    /// Host ids stay safe after a downgrade: an older launcher ignores `user_namespace`, so it would run a command with
+    /// the container's id 0 as the host's root.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]
@@ -26,8 +27,8 @@ pub struct CommandContext {
     /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
-    /// The environment as `NAME=value` entries, each followed by a zero byte. If it is empty, the launcher may have
-    /// dropped it to save memory, and a command gets the environment of the container's first process.
+    /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may clear it to save memory.
+    /// If it is empty, a command that enters the container inherits the environment of the container's first process.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]

@@ -24,7 +24,7 @@ pub(crate) struct Credentials<'a> {
     pub uid: u32,
     pub gid: u32,
     pub groups: &'a [u32],
-    /// A user namespace, or the pidfd of a process in that namespace.
+    /// The user namespace to enter, given as a namespace descriptor or as the pidfd of a process in that namespace.
     pub user_namespace: Option<BorrowedFd<'a>>,
     pub rlimits: &'a [ResourceLimit],
     /// Capability bounding set: bit N for capability N.
@@ -53,7 +53,8 @@ impl Credentials<'_> {
         if let Some(namespace) = self.user_namespace {
             setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(at(Step::UserNamespace))?;
         }
-        // Entering a user namespace restores the whole bounding set.
+        // Limit the capabilities only now, because entering a user namespace resets the bounding set to all
+        // capabilities.
         bound_capabilities(self.capabilities).map_err(at_io(Step::Confinement))?;
         if !self.system_calls.is_empty() {
             filter_system_calls(self.system_calls).map_err(at_io(Step::SystemCalls))?;

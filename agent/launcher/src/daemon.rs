@@ -34,7 +34,8 @@ pub struct ServerConfig {
     pub log: Option<PathBuf>,
     /// The `cgroup.procs` files of the cgroups that the daemon joins at startup.
     pub cgroup_procs: Vec<PathBuf>,
-    /// Stay a child of the caller; otherwise [`serve`] returns when the daemon listens.
+    /// If true, the launcher serves in the calling process. If false, [`serve`] forks a daemon and returns once the
+    /// daemon listens.
     pub foreground: bool,
 }
 
@@ -73,9 +74,10 @@ pub struct ResumeConfig {
     pub refused: Option<String>,
 }
 
-/// Runs the launcher. In the foreground, returns after a shutdown request; otherwise, once the daemon listens.
+/// Runs the launcher. With `config.foreground`, returns after a shutdown request. Otherwise forks a daemon, and returns
+/// once the daemon listens.
 ///
-/// Must be called first in a process with one thread.
+/// Call it at the start of the process, before any thread is spawned.
 pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     // Close any descriptors that the caller leaked; otherwise they would stay open for the launcher's lifetime.
     drop(inherited_descriptors().map_err(ServeError::Daemon)?);
@@ -126,7 +128,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
 /// Resumes from the state that the previous binary saved, and serves until shutdown. Rolls back to the previous binary
 /// if the state cannot be restored.
 ///
-/// Must be called first in a process with one thread.
+/// Call it at the start of the process, before any thread is spawned.
 pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     let wrap =
         |source| ServeError::Resume { reason: "could not read the saved state".to_owned(), source };
@@ -197,7 +199,8 @@ fn lock(socket: &Path) -> Result<File, ServeError> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(wrap)?;
-    // The lock survives the parent's exit, because the daemon shares the open file.
+    // This process takes the lock before it forks the daemon and exits. The daemon keeps the lock, because it inherits
+    // the open file.
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(ServeError::Locked { path: socket.to_owned() }),

@@ -30,12 +30,13 @@ pub struct Enter<'a> {
     pub run_as: RunAs,
     /// Absolute path of the working directory inside the container.
     pub directory: PathBuf,
-    /// File in `directory` that output is appended to. Output goes to the `stdin` descriptor instead unless this names
-    /// a regular file that the user can write.
+    /// Name of a file in `directory` to which the command's stdout and stderr are appended. If this is not a regular
+    /// file that the command's user can write, or is `None`, both streams are written to the `stdin` descriptor
+    /// instead.
     pub output: Option<OsString>,
     /// Descriptor of the process whose namespaces are entered.
     pub pidfd: BorrowedFd<'a>,
-    /// The command's standard input, open for reading and writing.
+    /// The command's standard input. It must be writable too, because it is the fallback for `output`.
     pub stdin: BorrowedFd<'a>,
     /// The socket on which the command's start and exit are reported: the second socket that [`check_socket`] returns.
     pub report: BorrowedFd<'a>,
@@ -74,8 +75,8 @@ pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     Ok((own, report))
 }
 
-/// Progress of a command that entered a container. If the socket closes without `Failed` or `Ended`, the command's
-/// supervisor was killed.
+/// Progress of a command that entered a container. Its parent process, `mezzo-check`, sends these reports over a
+/// socket. If the socket closes without `Failed` or `Ended`, `mezzo-check` was killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckReport {
     /// The command has started: its exec succeeded.
@@ -157,10 +158,11 @@ pub(crate) struct EnterPlan {
     pub rlimits: Vec<ResourceLimit>,
     pub ambient_capabilities: u64,
     pub directory: CString,
-    /// Directory that the process changes to after it has opened the output file in `directory`. If empty, the command
-    /// runs in `directory`.
+    /// The command's working directory. If empty, the command runs in `directory`. The output file is opened in
+    /// `directory` in either case.
     pub working_directory: CString,
-    /// Name of the output file; may be empty.
+    /// Name of the file in `directory` for the command's stdout and stderr. If empty, both go to the `stdin`
+    /// descriptor.
     pub output: CString,
     pub pidfd: OwnedFd,
     pub stdin: OwnedFd,

@@ -161,7 +161,8 @@ impl fmt::Display for Failure {
 pub(crate) enum Report {
     Started,
     Failed(Failure),
-    /// The raw status of wait(2). Sent only for checks.
+    /// The command ended with this raw wait(2) status. Sent only for a command that entered a container, such as a
+    /// health check.
     Ended(i32),
 }
 

@@ -97,8 +97,8 @@ impl fmt::Display for Features {
     }
 }
 
-/// Builds the agent's error message for a refused request. The agent does this because an older launcher does not know
-/// the names of the features that it lacks.
+/// Replaces the launcher's error `message` with a "launcher is too old" message if it refused a request for that
+/// reason. This runs in the agent, because an older launcher does not know the names of the features that it lacks.
 pub(crate) fn explain_refusal(message: String, unsupported: Features) -> String {
     let missing = match (unsupported.is_empty(), message == UNKNOWN_REQUEST) {
         (false, _) => unsupported.to_string(),

@@ -81,7 +81,7 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     };
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some(options.as_str())) {
-        // The machine has no `/dev/shm`, so there is nothing to cover.
+        // The host has no `/dev/shm`, so there is no shared directory to replace with a private one.
         Err(Errno::ENOENT) => Ok(()),
         mounted => mounted.map_err(|errno| Failure::new(Step::SharedMemory, errno)),
     }
@@ -96,7 +96,7 @@ fn volume_failure(plan: &Plan, target: &Path, error: &io::Error) -> Failure {
 
 fn print_error(plan: &Plan, message: impl Display) {
     let [_, _, stderr] = &plan.files.stdio;
-    // The failure is reported even if this explanation is lost.
+    // Ignore a write error: the launch failure still reaches the launcher through the status pipe.
     let _ = write(stderr, format!("mezzo: {message}\n").as_bytes());
 }
 

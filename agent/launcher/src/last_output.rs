@@ -14,7 +14,8 @@ use nix::fcntl::OFlag;
 /// lowest free number.
 const DESCRIPTORS: [(i32, i32); 2] = [(3, 1), (6, 2)];
 
-/// Maximum pipe capacity. A privileged task that enlarges its pipe can lose the excess.
+/// Maximum number of bytes saved from each pipe. Only a privileged task can make its pipe larger than this, and the
+/// output beyond the limit is then lost.
 const PIPE_BYTES_MAX: u64 = 1 << 20;
 
 /// The pipes and log files of a container, held open while it is killed.

@@ -23,7 +23,7 @@ const MAX_HOSTNAME: usize = 64;
 /// The kernel's limit for the number of supplementary groups.
 const MAX_GROUPS: usize = 65_536;
 
-/// A validated launch, ready for the child's system calls.
+/// A validated launch request, converted to the form in which the forked child passes it to system calls.
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// The request, without the command line and the environment, which have moved to the fields below.

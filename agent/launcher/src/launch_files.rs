@@ -18,15 +18,17 @@ pub struct LaunchFiles<F> {
     pub directory: F,
     /// Standard input, output and error.
     pub stdio: [F; 3],
-    /// Result of [`create_exit_file`](crate::create_exit_file).
+    /// The file in which `mezzo-init` records the command's exit status; see
+    /// [`create_exit_file`](crate::create_exit_file).
     pub exit_file: F,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<F>,
-    /// The cgroup file to which [`ProcessSpec::late_limit`] is written just before the command starts. Present only if
-    /// that value is not empty.
+    /// The cgroup file for the CPU quota. The quota, [`ProcessSpec::late_limit`], is written to it just before the
+    /// command starts. `None` if that value is empty.
     pub late_limit: Option<F>,
-    /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The process sends a byte when it has paused, and continues
-    /// when it receives a byte. The launch fails if the other end is closed instead.
+    /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The container's first process sends a byte when its
+    /// namespaces and mounts are ready, and waits until the agent sends a byte back. The launch fails if the agent
+    /// closes its end instead.
     pub pause: Option<F>,
     /// The user namespace, if [`ProcessSpec::user_namespace`] is set.
     pub user_namespace: Option<F>,

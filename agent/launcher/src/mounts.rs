@@ -1,7 +1,8 @@
 //! Mounts the volumes of a container.
 //!
-//! Sources are opened while the host's files are visible, and attached after the container's view has been restricted. All
-//! of this runs as root with paths that a task or its image controls, so no lookup follows a magic link of procfs.
+//! Each volume's source is opened while the host's files are still visible, and is mounted after they have been hidden.
+//! This code runs as root on paths that a task or its image controls. It therefore never follows procfs magic links,
+//! such as `/proc/self/fd/N`, which could lead out of the container.
 
 use std::ffi::OsStr;
 use std::io;
@@ -53,7 +54,7 @@ pub(crate) fn check(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// A mount whose source is open.
+/// A volume whose source has been opened, but which is not yet mounted in the container.
 pub(crate) struct OpenMount<'a> {
     mount: &'a Mount,
     /// A detached copy of the source; `None` for a tmpfs.
@@ -85,7 +86,8 @@ impl<'a> OpenMount<'a> {
             Some(MountSource::IdMappedPath(source)) => {
                 let copy = copy_of(path(source))?;
                 match user_namespace.map(|namespace| map_ids(copy.as_fd(), namespace)) {
-                    // `EINVAL` is not a failure: NFS and some other file systems do not support id-mapped mounts.
+                    // On `EINVAL`, use the mount without id mapping: NFS and some other file systems do not support
+                    // id-mapped mounts.
                     Some(Err(error)) if error.raw_os_error() != Some(Errno::EINVAL as i32) => {
                         return Err(error);
                     }
@@ -125,8 +127,8 @@ impl<'a> OpenMount<'a> {
     }
 }
 
-/// Mounts a tmpfs at `target`. Refers to `target` through the working directory, because the container may not have
-/// `/proc` yet.
+/// Mounts a tmpfs at `target`. mount(2) needs a path, and `/proc/self/fd` may not exist in the container yet, so this
+/// temporarily changes to `target` and mounts at `.`.
 fn mount_tmpfs_at(target: &OwnedFd, options: &str) -> io::Result<()> {
     let sandbox = open_without_links(Path::new("."))?;
     fchdir(target)?;
@@ -152,7 +154,8 @@ fn open_path(path: &Path, resolve: ResolveFlag) -> Result<OwnedFd, Errno> {
 
 /// Opens a path in the container, and creates it and its parents if necessary.
 ///
-/// An absolute path may contain the image's symbolic links. They stay in the container, whose root is this process' root.
+/// Symbolic links are followed only in an absolute path. They cannot lead out of the container, because this process
+/// already has the container's root directory.
 pub(crate) fn open_or_create(
     path: &Path,
     is_directory: bool,
@@ -182,7 +185,8 @@ pub(crate) fn open_or_create(
         if path.is_relative() {
             as_user(owners.user, create)?;
         } else if fstat(&opened)?.st_dev == stat("/")?.st_dev {
-            // Create the path as root: the image belongs to the container, so its permissions need not be checked.
+            // The parent directory is in the container's own image, not on a volume of the host. So it is safe to
+            // create the path as root, bypassing permission checks.
             create()?;
             let (uid, gid) = (Uid::from_raw(owners.root), Gid::from_raw(owners.root));
             fchownat(&opened, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
@@ -194,8 +198,9 @@ pub(crate) fn open_or_create(
     Ok(opened)
 }
 
-/// Runs `change` with the file permissions of a user, so that a mount point on a volume of the host is created only where
-/// the task itself could create it. The kernel suspends root's file capabilities meanwhile.
+/// Runs `change` with the file system permissions of the given user, so that a mount point on a host volume is created
+/// only where the task itself could create it. While the file system uid is not 0, the kernel disables the capabilities
+/// that let root bypass file permissions.
 fn as_user((uid, gid): (u32, u32), change: impl Fn() -> Result<(), Errno>) -> Result<(), Errno> {
     setgroups(&[])?;
     let previous = (setfsgid(Gid::from_raw(gid)), setfsuid(Uid::from_raw(uid)));

@@ -41,7 +41,8 @@ impl<'a> Overlays<'a> {
         let options = options(&overlay.layers, &descriptor_path(&directory))?;
         let target = path(&overlay.directory).join(OVERLAY_WORK);
         let previous = open_directory(Path::new("."))?;
-        // Relative paths keep the options short, even for hundreds of layers.
+        // Change to the image store, so that the mount options can name the layers by relative paths. That keeps the
+        // options within the kernel's size limit, even for hundreds of layers.
         fchdir(self.store(overlay)?)?;
         mount(
             Some("overlay"),
@@ -72,8 +73,8 @@ impl<'a> Overlays<'a> {
     }
 }
 
-/// Builds the overlay's mount options. With `volatile`, unmounting does not sync the host's disk. That is safe because
-/// the writable layer is never mounted again.
+/// Builds the overlay's mount options. The `volatile` option stops the kernel from syncing the host's disk on unmount.
+/// Unsynced data does no harm, because the writable layer is never mounted again.
 fn options(layers: &[u64], directory: &str) -> Result<String, Errno> {
     let lower = Vec::from_iter(layers.iter().rev().map(u64::to_string)).join(":");
     let options = format!(

@@ -1,7 +1,7 @@
 //! Builds the root file system of a container with an image.
 //!
-//! The container starts with nothing of the host, and gets only what this module and its volumes add. Containers
-//! without an image work the other way round; see `confinement`.
+//! Such a container sees no host files except those that this module and the volumes add. A container without an image
+//! instead starts with all host files, and `confinement` hides some of them.
 
 use std::ffi::CString;
 use std::io;
@@ -86,8 +86,8 @@ impl<'a> NewRoot<'a> {
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 
-    /// Enters the working directory. Call it after all mounts: the directory may be on a volume, and a later mount
-    /// could hide that volume's top directory from [`check_working_directory`].
+    /// Changes to the command's working directory. Call it after all mounts. [`check_working_directory`] walks up from
+    /// there to check permissions, and would skip a volume's top directory if a later mount covered it.
     pub fn enter_working_directory(&self, owners: Owners) -> Result<(), Errno> {
         fchdir(open_or_create(path(&self.spec.working_directory), true, owners)?)
     }
@@ -102,15 +102,16 @@ impl<'a> NewRoot<'a> {
     }
 }
 
-/// Checks that this process may search the working directory and each directory above it, up to the first directory on
-/// the image's file system. Call it as the container's user. Root has entered the working directory, possibly through a
-/// directory of a volume that is closed to the user.
+/// Checks that this process has search permission on the working directory and each directory above it, stopping at the
+/// first directory that belongs to the image. Call it as the container's user. The check is needed because the process
+/// entered the working directory as root, possibly through a volume's directory that the user may not access.
 ///
-/// The check goes upwards, because the task controls the links in the original path. It ends with `ENAMETOOLONG` if a
-/// volume covers the root of the image.
+/// The check follows `..` instead of resolving the original path again, because the task controls the symbolic links in
+/// that path. If a volume covers the image's root, the walk never reaches the image and fails with `ENAMETOOLONG`.
 pub(crate) fn check_working_directory() -> Result<(), Errno> {
     let image = stat("/")?.st_dev;
-    // Unlike `.`, the empty path needs no permission. As in Docker, a directory of the image may be closed to the user.
+    // Start with the empty path, because looking up `.` needs search permission on the working directory. As in Docker,
+    // the user does not need that permission if the working directory is part of the image.
     let mut directory = PathBuf::new();
     while fstatat(AT_FDCWD, &directory, AtFlags::AT_EMPTY_PATH)?.st_dev != image {
         directory.push("..");
@@ -120,8 +121,9 @@ pub(crate) fn check_working_directory() -> Result<(), Errno> {
 
 /// Makes `root` the root directory and the working directory, and detaches the host's mounts.
 fn replace_root(root: &OwnedFd) -> io::Result<()> {
-    // Both branches leave the old root mounted on top of the new root, where `umount2` detaches it. pivot_root(2) is
-    // only the fallback, because it is slow: it visits every thread of the machine.
+    // Mount the new root beneath the old root, or fall back to pivot_root(2) if that fails. pivot_root(2) is slow,
+    // because it visits every thread on the host. Either way the old root ends up on top of the new root, where
+    // `umount2` detaches it.
     let copy = copy_mount(root.as_fd())?;
     if attach_beneath_root(copy.as_fd()).is_ok() {
         fchdir(copy)?;

@@ -107,7 +107,8 @@ pub(crate) struct Server {
     zygote: Option<Zygote>,
     devices: Devices,
     sources: BTreeMap<u64, Source>,
-    /// Status pipes by container, so that a pipe can be drained when its container is reaped.
+    /// Epoll token of each open status pipe, by container id. When a container's process is reaped, its pipe is looked
+    /// up here to read any unread launch outcome.
     launching: BTreeMap<String, u64>,
     next_source: u64,
     /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the agent is down.
@@ -196,7 +197,8 @@ impl Server {
                 match event.data() {
                     LISTENER => self.accept(),
                     SIGNALS => self.signalled()?,
-                    // Tokens are never reused: an unknown token was removed earlier in this iteration.
+                    // An earlier event of this batch may have closed the token's descriptor. `ready` then ignores the
+                    // token, which cannot refer to another descriptor because tokens are never reused.
                     token => self.ready(token, event.events())?,
                 }
             }
@@ -477,7 +479,8 @@ impl Server {
         Answer::Done { pid }
     }
 
-    /// Forks the first process of a container, through the zygote if `bounds` is given.
+    /// Forks the first process of a container. `bounds` holds the container's capabilities and seccomp filter if it may
+    /// be forked from the zygote, a helper process that has both applied already.
     fn start(
         &mut self,
         plan: &Plan,

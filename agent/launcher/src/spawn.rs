@@ -41,10 +41,11 @@ pub enum SpawnError {
 }
 
 impl Launcher {
-    /// Connects to the running launcher or starts a new launcher. The flag is `true` for a new launcher; containers of
-    /// its predecessor must then be watched by pidfd.
+    /// Connects to the running launcher or starts a new launcher. The returned flag is `true` if a new launcher was
+    /// started. The new launcher does not know the containers of the previous launcher, so the caller must watch those
+    /// by pidfd.
     ///
-    /// Blocks until the launcher answers (milliseconds). See [`LauncherClient::connect`] for `on_event`.
+    /// Blocks until the launcher answers, which takes milliseconds. See [`LauncherClient::connect`] for `on_event`.
     pub fn connect_or_spawn(
         &self,
         on_event: impl FnMut(Event) + Send + 'static,

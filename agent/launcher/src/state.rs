@@ -19,7 +19,8 @@ static FORMATS: &str = "mezzo-launcher takes up formats 1..1\n";
 
 /// The line that `mezzo-launcher --formats` prints.
 pub fn formats_line() -> &'static str {
-    // Prevent constant folding: tests patch this text in the binary.
+    // Tests edit this string in a copy of the binary to simulate another version. `black_box` makes sure that the
+    // string is read at run time.
     std::hint::black_box(FORMATS)
 }
 

@@ -25,8 +25,8 @@ pub const MAX_ENDED: usize = 4_096;
 /// container's first process.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
 
-/// Maximum size in bytes of the groups and the working directory in a context that is stored beyond [`MAX_CONTEXTS`].
-/// A larger context is not stored, and the agent must supply the settings for each check.
+/// Once [`MAX_CONTEXTS`] is reached, a further context is stored only if it has at most this many bytes, not counting
+/// its environment and seccomp filter. For a larger context, the agent must send the settings with each health check.
 const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.
@@ -62,7 +62,7 @@ pub(crate) struct Table {
 pub(crate) struct LiveEntry<'a> {
     pub container: &'a Container,
     pub exit_file: BorrowedFd<'a>,
-    /// The launch failure that the status pipe reported.
+    /// The cause of a failed launch, if the container's first process has reported one.
     pub failure: Option<Failure>,
     pub context: Option<&'a CommandContext>,
 }
@@ -102,9 +102,10 @@ impl Table {
 
     fn remember(&mut self, mut context: CommandContext) -> Option<CommandContext> {
         if self.contexts + context.size() > MAX_CONTEXTS {
-            // Drop only the environment and keep the restrictions, so that containers with large environments cannot
-            // weaken the isolation of other containers' checks. The seccomp filter does not count towards the size
-            // here, because the operator provides all filters.
+            // The memory limit for contexts is reached. Drop the environment, but keep the user and the restrictions.
+            // Otherwise containers with large environments could use up the limit, and so weaken the isolation of other
+            // containers' health checks. The size check below excludes the seccomp filter, because filters come from
+            // the operator, not from frameworks.
             context.environment = Vec::new();
             if context.size() - context.system_calls.len() > MAX_SMALL_CONTEXT {
                 return None;

@@ -1,4 +1,4 @@
-//! The agent's side of an upgrade in place.
+//! The agent's side of an in-place upgrade, in which the running launcher executes a new binary.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -11,7 +11,8 @@ use crate::features::Features;
 /// Number of descriptors that precede the cgroups in an `Enter` request: the process to join, stdin, the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
 
-/// Maximum number of cgroups that a container joins. Cgroup v1 has a dozen controllers.
+/// Maximum number of cgroups that a container joins. With cgroup v1 it joins one for each controller, and there are
+/// about a dozen controllers.
 pub const MAX_CGROUPS: usize = 16;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -60,7 +61,8 @@ pub enum Call {
     /// Runs a command in a container that exists.
     #[prost(message, tag = "15")]
     Enter(EnterCall),
-    /// Keeps the attached socket open in place of the previous one, so that the agent's port stays reserved.
+    /// Asks the launcher to keep the socket sent with this request open, so that the agent's API port stays reserved
+    /// while the agent is down. Replaces the socket of an earlier `HoldPort`.
     #[prost(message, tag = "16")]
     HoldPort(Empty),
 }
@@ -108,7 +110,7 @@ pub struct EnterCall {
     /// Absolute working directory inside the container.
     #[prost(bytes = "vec", tag = "7")]
     pub directory: Vec<u8>,
-    /// Output file in `directory`; may be empty.
+    /// Name of the file in `directory` for the command's stdout and stderr. If empty, both go to the stdin descriptor.
     #[prost(bytes = "vec", tag = "8")]
     pub output: Vec<u8>,
     /// Capability bounding set. If absent, all capabilities are kept.
@@ -127,7 +129,8 @@ pub struct EnterCall {
     pub container: String,
     #[prost(bool, tag = "13")]
     pub no_new_privileges: bool,
-    /// Enter the user namespace of the process, too. The ids of this message are those of the host.
+    /// If true, the command also enters the user namespace of the target process. `uid`, `gid` and `groups` are host
+    /// ids even then.
     #[prost(bool, tag = "14")]
     pub user_namespace: bool,
     /// Working directory of the command. If empty, the command runs in `directory`.
@@ -182,7 +185,7 @@ pub struct Done {
     pub pid: i32,
 }
 
-/// Identity of the launcher.
+/// The reply to a `Hello` request, which describes the running launcher.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Hello {
     #[prost(uint64, tag = "1")]
@@ -260,7 +263,8 @@ pub struct Record {
     /// Raw wait status, for `Exited`, and for `Failed` if the process died without a report.
     #[prost(int32, optional, tag = "5")]
     pub status: Option<i32>,
-    /// Set for `Exited` if the status is the command's, read from the exit file.
+    /// Only for `Exited`: true if `status` is the command's status from the exit file, false if it is the status of
+    /// `mezzo-init`.
     #[prost(bool, tag = "6")]
     pub recorded: bool,
     #[prost(uint32, tag = "7")]

@@ -1,10 +1,10 @@
 //! The zygote: a process with the default capabilities and seccomp filter, which the containers that it forks inherit.
 //!
-//! Installing a filter takes as long as all mounts of a container, while inheriting it is free. The launcher itself
-//! stays unfiltered, because some containers need a different filter or no filter.
+//! Installing a seccomp filter takes as long as setting up all mounts of a container, while inheriting it is free. The
+//! launcher cannot install the filter on itself, because some containers need a different filter or no filter.
 //!
-//! The zygote receives raw requests that the launcher has validated, and forks before decoding them to avoid
-//! copy-on-write faults. Each reply is a pid or a negative errno.
+//! The launcher validates each launch request and forwards it in encoded form. The zygote forks first and the child
+//! decodes the request, which avoids copy-on-write page faults. The zygote replies with a pid or a negative errno.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -52,7 +52,8 @@ impl Bounds {
     }
 
     fn keep(&self) -> io::Result<()> {
-        // Leave the launcher's session keyring now: once the seccomp filter is installed, the containers cannot do so.
+        // Leave the launcher's session keyring now, so that containers do not inherit its keys. They cannot leave it
+        // themselves, because the inherited seccomp filter blocks keyctl(2).
         join_new_session_keyring()?;
         bound_capabilities(self.capabilities)?;
         filter_system_calls(&self.system_calls)

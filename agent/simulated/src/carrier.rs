@@ -32,7 +32,7 @@ const RETRY_LONGEST: Duration = Duration::from_secs(2);
 /// Index of an agent among the agents that share a connection.
 type Index = u32;
 
-/// One connection and the agents that share it.
+/// Drives a group of simulated agents that share one gRPC connection to the master. Each agent has its own stream.
 pub(crate) struct Carrier {
     clock: Clock,
     tally: Arc<Tally>,
@@ -40,12 +40,12 @@ pub(crate) struct Carrier {
     agents: Vec<Agent>,
     incoming: SelectAll<Incoming>,
     dialling: FuturesUnordered<Dial>,
-    /// Agents whose stream is to be opened.
+    /// Agents that are waiting to open their stream to the master.
     to_dial: VecDeque<Index>,
     timers: BTreeSet<(u64, Index, Alarm)>,
     /// Random source for backoff jitter.
     jitter: IdSource,
-    /// Buffer for the requests of a machine, reused to avoid allocations.
+    /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
     wants: Vec<Want>,
 }
 
@@ -56,8 +56,8 @@ struct Agent {
     links: u64,
     /// Current reconnect backoff.
     wait: Duration,
-    /// Monotonic time of the timer that is scheduled for this agent's core, if any. It may be earlier than the time
-    /// that `Machine::timeout` asks for, but never later.
+    /// Monotonic time of this agent's pending `Alarm::Core` timer, if any. It may be earlier than the deadline that
+    /// `Machine::timeout` returns, but never later.
     alarm: Option<u64>,
     /// Time of registration; `None` while unregistered.
     registered: Option<u64>,
@@ -66,7 +66,7 @@ struct Agent {
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alarm {
-    /// The core's timeout is due.
+    /// The deadline that the agent's state machine asked for (`Machine::timeout`) has passed.
     Core,
     Dial,
     /// A command's planned run time is over.
@@ -295,7 +295,8 @@ impl Carrier {
                         carried.link = None;
                     }
                 }
-                // Dropping the sender ends the stream. The stream then reports its end, which triggers a reconnect.
+                // Dropping the sender closes the agent's stream. `Incoming` then yields the end of that stream, which
+                // makes the agent reconnect.
                 Want::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
                 Want::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::End(container)));
@@ -316,7 +317,8 @@ impl Carrier {
                 }
             }
         }
-        // Only move the timer earlier: a spurious wakeup is cheaper than rescheduling for every message.
+        // Reschedule the agent's timer only if its deadline has moved earlier. If it has moved later, the timer fires
+        // too early, which is harmless and cheaper than rescheduling after every message.
         if let Some(due) = carried.machine.timeout()
             && carried.alarm.is_none_or(|alarm| due < alarm)
         {

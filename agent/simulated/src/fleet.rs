@@ -65,7 +65,7 @@ impl Tally {
         tracing::warn!(left, reason, "a simulated agent left the cluster");
     }
 
-    /// Logs a connection failure once for the whole fleet.
+    /// Logs a failure to reach the master. Further failures are not logged until an agent registers or unregisters.
     pub(crate) fn unreachable(&self, reason: &str) {
         if !self.complained.swap(true, Ordering::Relaxed) {
             tracing::warn!(reason, "could not find the leading master yet; retrying");
@@ -145,7 +145,7 @@ impl Fleet {
         *self.registered.borrow()
     }
 
-    /// Closes all links. The master sees the agents as disconnected.
+    /// Stops all simulated agents and closes their connections. The master sees the agents as disconnected.
     pub async fn end(mut self) {
         self.carriers.shutdown().await;
     }

@@ -1,6 +1,6 @@
-//! One simulated agent: the real core, with timers in place of processes.
+//! One simulated agent: the state machine of a real agent (`Core`), with timers in place of processes.
 //!
-//! Nothing is persisted. A simulated machine never crashes, so every record counts as durable immediately.
+//! A simulated agent never crashes, so it skips all checkpoint writes and treats them as complete immediately.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const KILLED: i32 = 9;
 #[derive(Debug)]
 pub(crate) struct Machine {
     core: Core,
-    /// Plans of the running commands.
+    /// Simulated run time and exit code of each running container's command.
     running: BTreeMap<ContainerId, Plan>,
     /// The next fake process id.
     next_pid: i32,
@@ -86,7 +86,8 @@ impl Machine {
         self.settle(now, wants);
     }
 
-    /// Carries out the core's effects. Container operations complete immediately and may cause more effects.
+    /// Carries out the actions (`Effect`s) that the agent's state machine has requested, until none is left. Simulated
+    /// container operations complete immediately, which may cause more effects.
     fn settle(&mut self, now: Now, wants: &mut Vec<Want>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
@@ -203,7 +204,7 @@ mod tests {
     }
 
     impl World {
-        /// Creates an agent that is registered with a master in term 7.
+        /// Creates a simulated agent and registers it with a fake master.
         fn new() -> World {
             let now = Now { mono_ns: 1, unix_ns: 1_700_000_000_000_000_000 };
             let info = v1::AgentInfo { hostname: "simulated-0".into(), ..Default::default() };
@@ -293,8 +294,8 @@ mod tests {
         let (due, container) = end_at(&wants).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
         let (starting, latest) = update(&wants).expect("an update");
-        // TASK_STARTING and TASK_RUNNING are recorded together, so the first update already names TASK_RUNNING as the
-        // latest state.
+        // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING update already has
+        // TASK_RUNNING as the task's latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
         let running = world.acknowledge(&wants);
         assert_eq!(update(&running).expect("an update").0.state(), TaskState::TaskRunning);
@@ -306,8 +307,8 @@ mod tests {
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&wants);
         assert!(world.machine.running.is_empty());
-        // Ending the command a second time has no effect. This happens with killed commands, whose timers are not
-        // cancelled.
+        // A second call to `ends` must have no effect. Killing a command does not cancel its timer, so `ends` can be
+        // called for a command that has already ended.
         world.machine.ends(world.now, &container, &mut Vec::new());
     }
 

@@ -9,8 +9,8 @@ use std::task::{Context, Poll, Waker};
 use futures::Stream;
 use mezzo_proto::internal::v1::AgentToMaster;
 
-/// Maximum number of queued messages, as in a real agent. Every task of a machine may have an update to send
-/// when the master returns.
+/// Maximum number of queued messages, as in a real agent. The limit is high because after a reconnect the agent may
+/// send a status update for each of its tasks at once.
 const WAITING_MAX: usize = 16_384;
 
 /// The sending half of the queue. Dropping it ends the stream in both directions.
@@ -25,7 +25,7 @@ pub(crate) struct Messages {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// A handle with which the connection's task learns that the agent has dropped its [`Sender`].
+/// Tells the async task that drives the connection when the agent has dropped its [`Sender`].
 #[derive(Debug)]
 pub(crate) struct Ended {
     shared: Arc<Mutex<Shared>>,

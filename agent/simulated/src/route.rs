@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::fleet::Tally;
 
-/// The same backoff as in real agents.
+/// Backoff between attempts to find the leading master; the same as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
 /// If an agent was registered for at least this long before it lost its connection, it reconnects without backoff.
 pub(crate) const GOOD_LINK: Duration = Duration::from_millis(500);
@@ -80,9 +80,9 @@ impl Route {
         }
     }
 
-    /// Records that opening an agent's stream failed on the connection with the generation number `number`. Returns
-    /// true if the master was unavailable or that connection has been replaced. The route then finds another master,
-    /// and the agent may retry without backoff.
+    /// Records that opening an agent's stream failed on the connection with the generation number `number`. If the
+    /// master was unavailable, starts searching for the leader again. Returns true in that case, and also if the
+    /// connection has already been replaced. The agent may then retry on the new connection without backoff.
     pub(crate) fn failed(&mut self, number: u64, status: &Status) -> bool {
         self.tally.unreachable(status.message());
         if number != self.number {

@@ -46,8 +46,8 @@ impl From<Refused> for Refusal {
 }
 
 impl Files {
-    /// Lists a directory sorted by name, with `path` as the prefix of each entry. `write` builds the response on the
-    /// same blocking thread.
+    /// Lists a directory sorted by name, with `path` as the prefix of each entry. The listing runs on a blocking
+    /// thread, which also calls `write` to turn the entries into the response.
     pub(super) async fn list<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -166,7 +166,7 @@ async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Res
     let path = asked_path(query)?;
     let offset = number(query, "offset")?;
     let length = number(query, "length")?;
-    // Without an offset, or with -1, only the size is asked for.
+    // If `offset` is absent or -1, read no data. The response then carries the file's size in its `offset` field.
     let (size, data) = match offset {
         None => files.piece(caller, &path, 0, Some(0)).await?,
         Some(offset) => files.piece(caller, &path, offset, length).await?,
@@ -188,7 +188,8 @@ fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, Refusal> {
     }
 }
 
-/// Streams the raw file up to its current size. Rotation during the download loses no output.
+/// Streams the raw file up to its current size. The download stays complete even if the file is a log that is rotated
+/// meanwhile.
 async fn download(
     files: &Files,
     caller: &Caller,
@@ -212,7 +213,8 @@ async fn download(
         let read = move || {
             let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
             let (at, data) = source.read(position, left.min(CHUNK_BYTES))?;
-            // The Content-Length cannot be met. Abort the connection so that the caller notices.
+            // The file has lost data, so the body would be shorter than the Content-Length. Abort the connection so
+            // that the caller notices.
             if at != position || data.is_empty() {
                 return Err(io::Error::other("the file was truncated while it was being read"));
             }
@@ -393,7 +395,8 @@ mod tests {
         }
     }
 
-    /// The attack: a sandbox path contains a huge agent id, which the agent ignores but repeats in every listed entry.
+    /// The agent does not check the agent id in a sandbox path, and repeats the path in every entry of a listing.
+    /// Without a length limit, a caller could use a huge id to exhaust the agent's memory.
     #[tokio::test]
     async fn list_rejects_long_path() {
         let (work, files) = sandbox();
@@ -450,7 +453,8 @@ mod tests {
     fn listings_and_stalled_downloads_do_not_block_other_requests() {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // Allow one more blocking thread than directory listings may occupy.
+        // Directory listings may occupy up to half as many blocking threads as there are CPUs. Add just one thread,
+        // which must be enough for all other requests.
         runtime.max_blocking_threads((processors / 2).max(1) + 1).enable_all();
         let runtime = runtime.build().unwrap();
         let patience = Duration::from_secs(120);

@@ -104,7 +104,8 @@ fn decoded(event: &ExecutorEvent) -> Event {
     }
 }
 
-/// Encodes an event as protobuf, with tasks byte for byte as their framework sent them.
+/// Encodes an event as protobuf. Each `TaskInfo` is copied byte for byte as the framework sent it, which preserves
+/// unknown fields.
 fn encoded(event: &ExecutorEvent) -> Bytes {
     match event {
         ExecutorEvent::Launch(task) => {
@@ -155,7 +156,8 @@ mod tests {
             ..v1::TaskInfo::default()
         };
         let mut raw = info.encode_to_vec();
-        // Field 900, a varint, is unknown to this release.
+        // Append a field that this release does not know (number 900, a varint), to test that unknown fields are
+        // preserved.
         raw.extend([0xa0, 0x38, 0x07]);
         TaskForExecutor { raw: raw.into(), info: Arc::new(info) }
     }

@@ -20,10 +20,11 @@ use tonic::{Request, Response, Status, Streaming};
 use super::encoding::Encoding;
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
 
-/// Maximum number of unread call results; beyond it the executor's next call is not read.
+/// Maximum number of call results that are queued for one executor. When the queue is full, the agent stops reading
+/// that executor's calls.
 const RESULTS_MAX: usize = 256;
-/// Maximum length of the message in a call's result. Errors can repeat fields of the call, and an executor can leave
-/// [`RESULTS_MAX`] results unread.
+/// Maximum length of the error message in a call's result; longer messages are truncated. An error can quote huge
+/// fields of the call, and the agent holds up to [`RESULTS_MAX`] unread results per stream in memory.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
@@ -117,7 +118,8 @@ impl Api {
 
 /// Decodes a request. Large requests are decoded on blocking threads, a few at a time, like HTTP bodies.
 async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
-    // Reserve no memory here: the stream already holds the reservation for its last message.
+    // Use an empty `charge`: the gRPC stream has already reserved these bytes in the API's memory budget when it read
+    // them.
     let received = Received { bytes, charge: Arc::default() };
     received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
 }
@@ -149,7 +151,8 @@ async fn read_calls(
             api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
-        // Return the call's memory to the budget first: `send` waits indefinitely if the executor reads no results.
+        // Release the memory reserved for this call before sending its result, because `send` waits indefinitely if the
+        // executor reads no results.
         calls.release();
         if results.send(CallResult { seq, code, message }).await.is_err() {
             return;
@@ -237,7 +240,8 @@ mod tests {
         assert!((MESSAGE_BYTES_MAX..2 * MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 
-    /// The attack: executors occupy all threads of the runtime with large messages.
+    /// Simulates an attack: executors send large messages, so that decoding them would occupy all worker threads of the
+    /// async runtime.
     #[test]
     fn decodes_large_request_on_blocking_thread() {
         let message = Some(call::Message { data: vec![7; 2 << 20].into() });

@@ -1,7 +1,7 @@
 //! `POST /api/v1/executor`: the v1 HTTP executor API, byte for byte as Mesos' executors expect it.
 //!
-//! Order of checks, codes and texts: Mesos 1.11, `src/slave/http.cpp`. Every record of the event stream is one chunk of
-//! the answer; some clients rely on it.
+//! The order of request checks, the status codes and the error texts follow `src/slave/http.cpp` of Mesos 1.11. Each
+//! RecordIO record of the event stream is sent as one HTTP chunk, because some clients rely on that.
 
 use axum::body::Body;
 use axum::extract::Request;

@@ -148,7 +148,7 @@ impl Files {
             Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()),
         };
         let source = Arc::new(source);
-        // Watch before the first read, so that no later write is missed.
+        // Start the inotify watch before the first read, so that no later write to the file is missed.
         let followed = match stage.filter(|_| request.follow) {
             Some(stage) => {
                 let written = self.changes.follow(source.file()).map_err(read_error)?;
@@ -271,7 +271,8 @@ impl Reader {
 
     async fn read_or_wait(&mut self) -> io::Result<Option<FileChunk>> {
         loop {
-            // Check before reading: once the task has ended, the file is complete.
+            // Check whether the task has ended before reading the file. In the opposite order, data that the task
+            // writes between the read and the check would be missed.
             let has_ended = match &mut self.followed {
                 Some(followed) => *followed.stage.borrow_and_update() == TaskStage::Ended,
                 None => true,
@@ -287,7 +288,8 @@ impl Reader {
                 changed = stage.changed() => changed.is_err(),
             };
             if is_forgotten {
-                // The agent forgets a task only after it has ended, so no more data will be appended.
+                // The agent has dropped the task from its state, which happens only after the task has ended. No more
+                // data will be appended, so stop following the file.
                 self.followed = None;
             }
         }
@@ -503,7 +505,8 @@ mod tests {
         assert_eq!(error.to_string(), "several frameworks have a task 't': set framework_id");
     }
 
-    /// The attack: a user reuses the id of a task that ran as root, and then reads the earlier sandbox.
+    /// Simulates an attack: a user launches a task with the id of an earlier task that ran as root, and then tries to
+    /// read the earlier task's sandbox.
     #[tokio::test]
     async fn authorizes_each_run_by_its_own_user() {
         let fixture = Fixture::new();
@@ -525,7 +528,7 @@ mod tests {
         run_as("root", "c");
         run_as("ann", "d");
         std::fs::create_dir(fixture.sandbox().with_file_name("d")).unwrap();
-        // The link still points to the earlier run, as it does while the new run is being launched.
+        // The `latest` symlink still points to root's earlier sandbox, as it does while the new task is being launched.
         symlink("c", fixture.sandbox().with_file_name("latest")).unwrap();
         let acls = r#"{"permissive": false, "access_sandboxes":
             [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}}]}"#;

@@ -39,7 +39,7 @@ use crate::event_loop::executors::ExecutorHandle;
 use crate::meter::Meter;
 use crate::view::View;
 
-/// Largest body of a request, in bytes. No call of the agent's API is large.
+/// Maximum size of an operator API request, in bytes. No operator call needs to be large.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum size of an executor's call, in bytes. SUBSCRIBE can be large, because it lists all unacknowledged tasks with
@@ -74,7 +74,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Reserves the memory of a decoded request in the budget. Keep the charge while the request waits for its turn.
+    /// Reserves the size of a decoded request in the API's memory budget. Dropping the returned `Charge` releases the
+    /// reservation, so keep it for as long as the request is in memory.
     fn charge(&self, request: &impl Required) -> Result<Charge, Refusal> {
         Ok(self.budget.charge(memory_of(request))?)
     }

@@ -87,7 +87,8 @@ pub(super) async fn invoke<T: Send + 'static>(
             return invoke_other(context, caller, &call).await.map(write);
         }
     };
-    // These calls use only their type. The other fields could take much memory while the call waits for its turn.
+    // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because it could hold much
+    // memory while the request waits for a blocking thread.
     drop(call);
     let (view, caller) = (context.view.clone(), caller.clone());
     let list = move || {
@@ -258,7 +259,8 @@ mod tests {
     use super::*;
     use crate::view::View;
 
-    /// The attack: a principal without permissions occupies all threads of the runtime with copies of all tasks.
+    /// Simulates an attack: a principal without permissions sends many calls such as GET_TASKS. Each call copies all
+    /// tasks, which would occupy all worker threads of the async runtime.
     #[tokio::test]
     async fn builds_lists_on_blocking_threads() {
         let (context, caller) =

@@ -36,7 +36,8 @@ impl Source {
         }
     }
 
-    /// Returns the positions of the oldest retained byte, of the first byte in the current file, and of the end.
+    /// Returns three positions: the oldest byte that log rotation has not deleted, the first byte of the current (not
+    /// yet rotated) file, and the end of the data.
     pub(super) fn span(&self) -> io::Result<Span> {
         match self {
             Source::File(file) => Ok(Span { kept: 0, held: 0, end: file.metadata()?.len() }),
@@ -44,8 +45,9 @@ impl Source {
         }
     }
 
-    /// Reads up to `max` bytes from `position`, or from the next retained byte. Returns the actual position and the
-    /// data, which is empty at the end. A truncated file is read from its start again.
+    /// Reads up to `max` bytes from `position`. If log rotation has deleted that position, reads from the oldest byte
+    /// that still exists. If an ordinary file was truncated to before `position`, reads from its start. Returns the
+    /// position actually read from, and the data, which is empty at the end of the file.
     pub(super) fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let file = match self {
             Source::File(file) => file,

@@ -43,8 +43,9 @@ struct Executors<'a> {
     completed: Vec<(&'a Executor, Tasks<'a>)>,
 }
 
-/// Groups the executors and their tasks by framework id. If an executor id was reused, only its first entry gets the
-/// tasks. Otherwise a thousand runs would each repeat the tasks of all thousand runs.
+/// Groups the executors and their tasks by framework id. If several executors have had the same id, all their tasks are
+/// listed under the first of them only. Listing the tasks under each of them would make the response grow
+/// quadratically.
 fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
     fn key(task: &v1::Task) -> (&str, &str) {
         let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());
@@ -374,7 +375,8 @@ mod tests {
         assert_eq!(shown(&view).get("drain_config"), None);
     }
 
-    /// The attack: a framework reuses the id of a large task, so that the response grows quadratically.
+    /// Simulates an attack: a framework launches a large task many times with the same id. If each launch's executor
+    /// listed the tasks of all launches, the `/state` response would grow quadratically.
     #[tokio::test]
     async fn lists_each_run_of_reused_task_id_once() {
         let view = view();

@@ -54,7 +54,7 @@ pub(crate) fn set(runtime_dir: &Path, id: &str) {
     }
 }
 
-/// Marks `runtime_dir` as unowned.
+/// Removes the file that records which agent owns `runtime_dir`.
 pub(crate) fn clear(runtime_dir: &Path) {
     let path = runtime_dir.join(NAME);
     match fs::remove_file(&path) {

@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 
-/// Maximum number of queued events per executor, more than any single burst. A slower executor is disconnected and
-/// catches up when it resubscribes.
+/// Maximum number of queued events per executor; large enough for any single burst of events. An executor whose queue
+/// overflows is disconnected, and catches up when it resubscribes.
 const STREAM_EVENTS_MAX: usize = 1024;
 /// Maximum bytes of events that are queued for the executors of one framework. An executor receives all its queued
 /// tasks at once when it subscribes, and the limit leaves room for that burst.
@@ -33,10 +33,12 @@ const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the
 /// largest call.
 const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
-/// Estimated memory of the records and events that a call, or an update in a SUBSCRIBE, can cause.
+/// Estimated memory of the checkpoint records and events that one executor call can cause. Each unacknowledged status
+/// update that a SUBSCRIBE call resends counts as one more call.
 const EFFECT_BYTES: usize = 128 << 10;
-/// Maximum memory of the unanswered calls that the event loop has taken, with their effects. On a full or slow disk
-/// these effects wait in memory, even if the callers disconnect.
+/// Memory limit for the executor calls that the event loop has received but not answered, including the records and
+/// events that they cause. While the disk is full or slow, those records and events stay in memory, even if the
+/// executors disconnect.
 const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
@@ -46,9 +48,9 @@ type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
 pub(crate) enum ExecutorMessage {
     Call {
         call: Waiting<Box<Call>>,
-        /// Estimated memory of the call and its effects.
+        /// Estimated memory of the call, plus the checkpoint records and events that it can cause.
         bytes: usize,
-        /// The container named in the call's token; see [`Input::ExecutorCall`].
+        /// The container id in the executor's authentication token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
         answer: oneshot::Sender<Answer>,
         /// The new event stream, for SUBSCRIBE only.
@@ -189,7 +191,8 @@ impl Executors {
         }
     }
 
-    /// Returns whether the event loop may take another message. If not, it must first answer earlier calls.
+    /// Returns whether the event loop may take another executor message. Returns false while the unanswered calls hold
+    /// `UNANSWERED_BYTES_MAX` or more.
     pub(crate) fn has_room(&self) -> bool {
         self.unanswered_bytes < UNANSWERED_BYTES_MAX
     }
@@ -324,7 +327,8 @@ mod tests {
         assert!(executors.has_room());
     }
 
-    /// The attack: an executor floods a restarted agent with calls, so that other executors resubscribe too late.
+    /// Simulates an attack: an executor floods a restarted agent with calls, so that other executors miss the deadline
+    /// to resubscribe.
     #[tokio::test]
     async fn calls_of_one_framework_do_not_fill_the_queue() {
         use futures::FutureExt;

@@ -1,4 +1,5 @@
-//! Effects that wait for records to be durable.
+//! Delays the agent core's effects, such as messages and launches, until the checkpoint records that they depend on are
+//! durable.
 
 use std::collections::VecDeque;
 
@@ -26,8 +27,9 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// Records that the batch ending at `position` was written. With `sync`, this and later batches count as durable
-    /// only after [`Self::synced`].
+    /// Records that the batch of checkpoint writes ending at `position` was handed to the store. If `sync` is true,
+    /// this batch and all later batches count as durable only after [`Self::synced`] reports that this batch is on
+    /// disk.
     pub(crate) fn written(&mut self, position: Position, sync: bool) {
         if sync {
             self.syncing.push_back((self.written, position));

@@ -202,7 +202,8 @@ fn make_key(path: &Path) -> io::Result<Vec<u8>> {
     Ok(key)
 }
 
-/// Returns the Mesos authentication realm of a path. The executor API checks executor tokens itself.
+/// Returns the Mesos authentication realm of a URL path. Paths of the executor API get `Realm::Elsewhere`, because
+/// their handlers check the executor's token themselves.
 fn realm(path: &str, readonly: bool, readwrite: bool) -> Realm {
     if path == HEALTH_CHECK {
         return Realm::Open;

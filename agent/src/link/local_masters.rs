@@ -90,15 +90,16 @@ impl LocalMasters {
         // Ignore a failed lookup: the attempt to connect to this host fails too.
         let Ok(found) = lookup_host(address.as_str()).await else { return };
         let mut local = found.filter(|address| is_own(address.ip())).peekable();
-        // Remember only local addresses. The name of a remote master can move to this machine, so it is looked up each
-        // time.
+        // Cache the address only if it resolves to this machine. A remote master's host name is resolved again each
+        // time, because the name may later point to this machine.
         if local.peek().is_some() {
             self.known().insert(address.as_str().to_owned());
         }
         local.for_each(|address| accounts.refuse_to_all(address.port()));
     }
 
-    /// Connects without encryption. Before sending anything, checks that a local master belongs to a trusted user.
+    /// Connects to a master without TLS. If the master is on this machine, checks that a trusted user owns its socket
+    /// before sending anything.
     pub(crate) async fn connect(
         &self,
         endpoint: Endpoint,

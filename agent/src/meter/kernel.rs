@@ -79,7 +79,8 @@ fn family(flows: &Flows) -> told::FamilyTraffic {
 
 fn delays(usage: &Usage) -> Vec<told::DelayBucket> {
     let buckets = &usage.delays.buckets;
-    // Every task that has run has waited at least once, so an empty histogram means that it is disabled.
+    // Every task that has run has waited for a CPU at least once. So if all buckets are empty, the run queue histogram
+    // is disabled.
     if buckets.iter().all(|count| *count == 0) {
         return Vec::new();
     }
@@ -90,8 +91,8 @@ fn delays(usage: &Usage) -> Vec<told::DelayBucket> {
     buckets.iter().enumerate().map(bucket).collect()
 }
 
-/// Fills in the fields that Mesos defines; `rx` is traffic into the container. Round-trip percentiles stay unset,
-/// because only the mean is known.
+/// Copies the eBPF counters into the matching fields of Mesos' `ResourceStatistics`. The `rx` fields count traffic into
+/// the container. The percentiles of the TCP round-trip time stay unset, because only the mean is known.
 pub(super) fn fill(
     statistics: &mut v1::ResourceStatistics,
     counters: &Counters,
@@ -116,8 +117,8 @@ pub(super) fn fill(
     }
 }
 
-/// Reports block I/O like the blkio throttling statistics, which count operations as they enter the block layer. A
-/// single entry without a device covers all devices.
+/// Converts the eBPF block I/O counters to Mesos' blkio throttling statistics, because both count operations as they
+/// enter the block layer. The result has one entry, which names no device and is the sum over all devices.
 fn block(counters: &Counters) -> blkio::Statistics {
     let values = |read: u64, written: u64| {
         let value = |op: blkio::Operation, value: u64| blkio::Value {

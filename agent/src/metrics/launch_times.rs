@@ -6,7 +6,8 @@ use std::time::Instant;
 use mezzo_telemetry::Timer;
 use mezzo_types::ContainerId;
 
-/// Times launches. Holds one entry per launch in progress, so the number of tasks bounds its size.
+/// Measures how long container launches take. `begun` has one entry per launch in progress, so it cannot grow beyond
+/// the number of tasks.
 #[derive(Debug)]
 pub(crate) struct LaunchTimes {
     timer: Timer,

@@ -1,4 +1,4 @@
-//! Prometheus metrics for the resource usage of running tasks, with stable labels.
+//! Prometheus metrics for the resource usage of running tasks, labeled by framework, executor, task and role.
 
 use mezzo_agent_accounting::Feature;
 use mezzo_agent_containerizer::accounts::Totals;

@@ -156,7 +156,7 @@ fn repair_records(
     ];
 }
 
-/// Keeps the records that `check` passes.
+/// Removes the records for which `check` returns `None`, and lists them as lost in `report`.
 fn retain(
     records: &mut Saved,
     family: &str,
@@ -231,8 +231,8 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::Nothing { .. })));
         fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));
-        // The store has a task, but no records of the agent's identity and its last launch. A store with tasks always
-        // has both, so the repair reports both as lost.
+        // The store has a task record, but lacks the records of the agent's identity and of its last launch. An intact
+        // store with tasks always has those two records, so the repair reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
         let again = repair(work.path(), true).expect("looks");

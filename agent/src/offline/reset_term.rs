@@ -11,7 +11,7 @@ use mezzo_store::{Batch, WriteError};
 
 use crate::checkpoint::{CheckpointError, Records, add, store_path};
 
-/// Why the term was not reset. Nothing was changed.
+/// Failure to reset the highest master election term that the agent has seen. The agent's records are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetTermError {
     #[error("{0} contains no records of an agent; set --work-dir to the agent's work directory")]
@@ -39,8 +39,8 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     let seen = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
     add(&mut batch, Change::PutIdentity(Box::new(identity)));
-    // Reset the position of the last launch too. The agent ignores launches with an older position, so the impostor's
-    // high term would block all launches of the real master.
+    // Also reset the position (master term and sequence number) of the last task launch. The agent ignores launches
+    // with a lower position, so the high term of an impostor master would block all launches from the real master.
     add(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
     records.store().write_and_sync(batch)?;
     Ok(seen)

@@ -1,8 +1,9 @@
 //! The agent's port, which stays reserved while the agent is down.
 //!
-//! Executors send their tokens to this port and obey its answers, so no other user may listen on it during a restart. The
-//! launcher therefore holds a second socket that is bound to the port but does not listen. Connections are refused as usual.
-//! The socket has `SO_REUSEPORT` but not `SO_REUSEADDR`, so only the same user, root, can bind the port again (socket(7)).
+//! Executors send their tokens to this port and trust its responses, so no other user may listen on it while the agent
+//! restarts. `mezzo-launcher`, which outlives the agent, therefore holds a second socket that is bound to the port.
+//! That socket does not listen, so connections are refused while the agent is down. It has `SO_REUSEPORT` but not
+//! `SO_REUSEADDR`, so only the same user, root, can bind the port again (socket(7)).
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

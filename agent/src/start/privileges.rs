@@ -13,8 +13,8 @@ const OWN: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LIN
                    PERFMON,SETFCAP,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
 
 /// Capabilities that the agent always removes from its bounding set: kernel modules, raw I/O, the clock, reboot, audit
-/// and MAC policy. No flag changes this list. The launcher outlives the agent and keeps the bounding set that it
-/// inherited, so a changed flag would have no effect on it.
+/// and MAC policy. The list is not configurable, because a change would not reach `mezzo-launcher`: that process keeps
+/// running across agent restarts, with the bounding set that it inherited at its start.
 const FORBIDDEN: &str = "AUDIT_CONTROL,AUDIT_READ,BLOCK_SUSPEND,MAC_ADMIN,MAC_OVERRIDE,SYS_BOOT,SYS_MODULE,SYS_PACCT,SYS_RAWIO,\
                          SYS_TIME,WAKE_ALARM";
 

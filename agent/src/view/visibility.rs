@@ -13,7 +13,7 @@ use mezzo_types::{
 use super::{Overview, State, View};
 use crate::meter::Metered;
 
-/// The view as one caller may see it.
+/// The agent's state, filtered to the parts that the ACLs let one API caller see.
 #[derive(Debug)]
 pub(crate) struct Viewer<'a> {
     caller: &'a Caller,
@@ -41,8 +41,9 @@ impl View {
         Viewer { caller, view: self, users }
     }
 
-    /// Checks that the caller may access the sandbox of an executor or command task. Runs with the same executor id can
-    /// have different users, so `container` selects the run. Pass `None` only if no sandbox will be read.
+    /// Checks that the caller may access the sandbox of an executor or command task. An executor id can be reused by a
+    /// different user, so `container` selects the container whose user is checked. Pass `None` only if no sandbox will
+    /// be read.
     pub(crate) fn check_sandbox(
         &self,
         caller: &Caller,
@@ -60,7 +61,8 @@ impl View {
 }
 
 impl State {
-    /// Returns the user that an executor runs or ran as in `container`, or else in any of its containers.
+    /// Returns the user that an executor runs or ran as in `container`. If `container` is `None`, uses the executor's
+    /// newest container.
     fn user_of(
         &self,
         framework: &FrameworkId,
@@ -104,7 +106,8 @@ impl Viewer<'_> {
         self.caller.may(Action::ViewFrameworks, users.get(id).map(String::as_str))
     }
 
-    /// Returns whether the caller may view a workload that runs as `own`, or else as its framework's user.
+    /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
+    /// against the user that the workload runs as: `own`, or the framework's user if `own` is `None`.
     fn sees(&self, action: Action, framework: &str, own: Option<&str>) -> bool {
         let Some(users) = &self.users else { return true };
         let user = own.or_else(|| users.get(framework).map(String::as_str));

@@ -1,4 +1,5 @@
-//! The parts of bpf(2) that aya lacks: untyped maps with batch lookups, cgroup links, and pins.
+//! The parts of bpf(2) that the eBPF library `aya` lacks: untyped maps with batch lookups, cgroup links, and pinning
+//! objects in bpffs.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -185,8 +186,8 @@ impl BpfMap {
         }
     }
 
-    /// Makes or replaces an entry; `values` are as [`get`](Self::get) returns them. Fails with E2BIG when the map is
-    /// full.
+    /// Inserts or replaces an entry. For a per-CPU map, `values` holds the values of all CPUs, concatenated, as in
+    /// [`get`](Self::get). Fails with E2BIG when the map is full.
     pub fn set(&self, key: &[u8], values: &[u8]) -> io::Result<()> {
         self.check(key, Some(values))?;
         let mut attributes = self.element(key, values.as_ptr() as u64);

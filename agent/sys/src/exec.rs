@@ -7,11 +7,12 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use nix::fcntl::{AtFlags, FcntlArg, fcntl};
 use nix::unistd::execveat;
 
-/// Replaces this process by the program open at `program`.
+/// Replaces this process with the executable that the descriptor `program` refers to.
 ///
-/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. If a step fails, calls
-/// `failed` with `report` (possibly renumbered) and the error, then exits with code 255. Call it only in a forked
-/// child, because it overwrites this process's descriptors.
+/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. `report` is a descriptor
+/// for reporting a failure. If a step fails, this function calls `failed` with the error and with `report` or a
+/// duplicate of it, then exits with code 255. Call it only in a forked child, because it overwrites this process's
+/// descriptors.
 pub fn execute(
     program: BorrowedFd<'_>,
     arguments: &[CString],
@@ -23,7 +24,8 @@ pub fn execute(
     let first_free = RawFd::try_from(descriptors.len()).unwrap_or(RawFd::MAX);
     let mut report_at = None;
     let error = (|| {
-        // First move all needed descriptors out of the target range.
+        // First duplicate all needed descriptors to numbers from `first_free` up, because the numbers below are about
+        // to be overwritten.
         let report = above(report, first_free)?;
         let program = above(program, first_free)?;
         report_at = Some(report);

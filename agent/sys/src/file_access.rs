@@ -55,7 +55,8 @@ fn take_on(user: FileAccess<'_>) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
     setfsgid(gid);
     setfsuid(uid);
-    // Both calls return the previous id and report no errors, so verify with a second call.
+    // `setfsgid` and `setfsuid` report no errors; they only return the previous id. So call them again to check that
+    // the ids have changed.
     if setfsgid(gid) != gid || setfsuid(uid) != uid {
         return Err(io::Error::from_raw_os_error(libc::EPERM));
     }

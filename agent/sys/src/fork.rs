@@ -46,11 +46,11 @@ pub enum Parent {
     Ours,
 }
 
-/// Forks and runs `child` in the new process. Its result is the exit code (255 on panic).
+/// Forks and runs `child` in the new process. The return value of `child` is the exit code (255 on panic).
 ///
-/// The caller gets the child's pid, in its own pid namespace. The child shares no memory with the caller. It joins
-/// cgroups by writing to `cgroup.procs`, which works on every hierarchy and kernel. CLONE_INTO_CGROUP is not used: it
-/// needs cgroup v2, and some kernels reject it for a cgroup that was killed before.
+/// Returns the child's pid as seen from the caller's pid namespace. The child shares no memory with the caller. To join
+/// a cgroup, the child writes to `cgroup.procs`, which works on every hierarchy and kernel. `CLONE_INTO_CGROUP` is not
+/// used: it needs cgroup v2, and some kernels reject it for a cgroup on which `cgroup.kill` was used before.
 ///
 /// `child` must use only the descriptors in `keep`.
 ///

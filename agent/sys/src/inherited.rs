@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn takes_only_inherited_descriptors_once() {
         let own = File::open("/dev/null").expect("file");
-        // An unowned descriptor, as after an exec.
+        // Simulate a descriptor inherited across exec: no Rust value owns it, and it is not close-on-exec.
         // SAFETY: makes a new descriptor.
         let left = unsafe { libc::dup(own.as_raw_fd()) };
         assert!(left >= FIRST);

@@ -18,7 +18,8 @@ pub fn join_new_session_keyring() -> io::Result<()> {
     let error = io::Error::last_os_error();
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM) => Ok(()),
-        // Other users than root may have only 200 keys. Their tasks run as the same user, so nothing needs hiding.
+        // A non-root user has a quota of 200 keys, so creating the keyring can fail. Ignore that: a non-root process
+        // runs its tasks as its own user, so there are no keys of another user to hide from the tasks.
         Some(libc::EDQUOT) if !nix::unistd::geteuid().is_root() => Ok(()),
         _ => Err(error),
     }

@@ -10,14 +10,15 @@ use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::stat::{Mode, fchmod};
 
-/// A read-only program in memory, to be run by [`execute`](crate::execute). Not even root can change it.
+/// Creates a sealed memfd that contains `program`, to be run by [`execute`](crate::execute). Not even root can change
+/// it.
 ///
-/// Other users can execute it but not read it. So the kernel forbids them to trace a process that runs it, from the
-/// exec on.
+/// Other users can execute the file but not read it. The kernel makes a process that executes an unreadable file
+/// non-dumpable, so those users cannot attach to the process with ptrace, even right after the exec.
 pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
-    // Since Linux 6.3 a memfd may be non-executable by default (vm.memfd_noexec); before, the flag
-    // is unknown.
+    // Pass `MFD_EXEC`, because since Linux 6.3 a memfd may be non-executable by default (`vm.memfd_noexec`). Older
+    // kernels reject this flag with EINVAL, so retry without it.
     let executable = MFdFlags::from_bits_retain(libc::MFD_EXEC);
     let memfd = match memfd_create(name, flags | executable) {
         Err(Errno::EINVAL) => memfd_create(name, flags)?,
@@ -27,7 +28,8 @@ pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
     fill(memfd, program)
 }
 
-/// Read-only bytes in memory: the receiver of the descriptor can rely on size and content.
+/// Creates a sealed memfd that contains `bytes`. A process that receives the descriptor can rely on the size and
+/// content never changing.
 pub fn sealed_memfd(name: &CStr, bytes: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
     fill(memfd_create(name, flags)?, bytes)

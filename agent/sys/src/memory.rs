@@ -9,16 +9,19 @@ const STACK: usize = 1024;
 
 /// Delays freeing this process's memory at exit, so that connected peers notice its death immediately.
 ///
-/// The kernel frees a killed process's memory before it closes the sockets. That takes 10 ms per GB with huge pages and
-/// 150 ms with small pages. This function starts a keeper, a child named `mezzo-memory`, which shares only the memory
-/// and holds it until this process's files are closed. Call it once, before the process grows.
+/// The kernel frees a killed process's memory before it closes the process's sockets. Freeing takes 10 ms per GB with
+/// huge pages, and 150 ms per GB with small pages. This function starts a child named `mezzo-memory` (the keeper),
+/// which shares this process's memory but not its descriptors. The memory is then freed only when the child exits,
+/// which is after this process's descriptors are closed. Call this function once, before the process allocates much
+/// memory.
 pub fn free_memory_last() -> io::Result<()> {
     let mut ends = [0; 2];
     // SAFETY: the kernel writes two ints.
     if unsafe { libc::pipe2(ends.as_mut_ptr(), libc::O_CLOEXEC) } == -1 {
         return Err(io::Error::last_os_error());
     }
-    // Nothing is ever written to the pipe. End of file tells the child that this process has exited.
+    // The `mezzo-memory` child blocks reading this pipe, to which nothing is ever written. The write end closes when
+    // this process exits, and the child then reads end of file.
     let [read, _write] = ends;
     // Leak the child's stack, because the child uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK].into_boxed_slice());
@@ -27,9 +30,10 @@ pub fn free_memory_last() -> io::Result<()> {
     let mut before = MaybeUninit::uninit();
     // JUSTIFICATION: no library creates a process that shares memory but not files.
     //
-    // SAFETY: the signal sets are written before they are read. `keep` runs on its own stack, receives an integer, and
-    // makes only system calls that do not fail, which matters because it shares this thread's `errno`. All its signals
-    // are blocked, because a handler would run twice on the same memory.
+    // SAFETY: the signal sets are written before they are read. The child runs `keep` on its own stack, and its
+    // argument is an integer, not a real pointer. The child shares this thread's `errno`, so it makes only system calls
+    // that do not fail. It starts with all signals blocked; otherwise a signal sent to both processes would run its
+    // handler twice on the shared memory.
     unsafe {
         libc::sigfillset(signals.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, signals.as_ptr(), before.as_mut_ptr());
@@ -45,8 +49,9 @@ pub fn free_memory_last() -> io::Result<()> {
 /// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of file.
 extern "C" fn keep(read: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
-    // SAFETY: passes integers, a static C string, and a byte on this stack. The descriptors' owners live in the parent,
-    // which has its own descriptor table.
+    // SAFETY: the system calls get only integers, a static C string, and a byte on this stack. Closing descriptors here
+    // does not affect the Rust values that own them, because those belong to the parent, which has its own descriptor
+    // table.
     unsafe {
         libc::syscall(libc::SYS_prctl, libc::PR_SET_NAME, c"mezzo-memory".as_ptr());
         if libc::syscall(libc::SYS_dup3, read.addr(), 0, 0) != 0

@@ -72,7 +72,8 @@ pub fn attach_mount_at(mount: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Res
     move_mount(mount, target.as_raw_fd(), c"", MOVE_MOUNT_T_EMPTY_PATH)
 }
 
-/// Attaches a [copied](copy_mount) mount beneath the root mount, which can then be unmounted. Older kernels fail with `EINVAL`.
+/// Attaches a detached mount from [`copy_mount`] at `/`, underneath the current root mount. Unmounting the current root
+/// then reveals the new mount. Fails with `EINVAL` on kernels without `MOVE_MOUNT_BENEATH` (before Linux 6.5).
 pub fn attach_beneath_root(mount: BorrowedFd<'_>) -> io::Result<()> {
     move_mount(mount, libc::AT_FDCWD, c"/", MOVE_MOUNT_BENEATH)
 }
@@ -120,7 +121,7 @@ pub fn forbid_at(mount: BorrowedFd<'_>, what: Forbidden) -> io::Result<()> {
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, what.attributes())
 }
 
-/// Makes a detached [copied](copy_mount) mount writable, even if the original is read-only.
+/// Makes a detached bind mount from [`copy_mount`] writable, even if the original mount is read-only.
 pub fn allow_writing(mount: BorrowedFd<'_>) -> io::Result<()> {
     let attributes = libc::mount_attr { attr_clr: libc::MOUNT_ATTR_RDONLY, ..UNCHANGED };
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, attributes)
@@ -165,7 +166,8 @@ pub fn in_mount_namespace<T: Send>(
     std::thread::scope(|scope| {
         let entering = std::thread::Builder::new().name("enters-mounts".to_owned());
         let done = entering.spawn_scoped(scope, || {
-            // A thread that shares its working directory cannot change its mount namespace.
+            // Give this thread its own root and working directory. `setns` refuses to change the mount namespace of a
+            // thread that shares them with other threads.
             //
             // SAFETY: takes no pointers; changes this thread only.
             let alone = unsafe { libc::unshare(libc::CLONE_FS) } == 0;

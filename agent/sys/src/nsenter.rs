@@ -7,7 +7,7 @@ use nix::sched::CloneFlags;
 
 use crate::fork::{Keep, Parent, check_threads, copy_process};
 
-/// All namespaces of a container. Entering a namespace that is already shared has no effect.
+/// The namespaces to enter. If the container shares one of them with the caller, entering that one has no effect.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWIPC
@@ -15,9 +15,10 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWNET
     | libc::CLONE_NEWCGROUP;
 
-/// Enters the namespaces of the process `pidfd` and forks a sibling there, which runs `child` and exits with its
-/// result. Call it from a forked child that exits afterwards: the caller keeps its old PID namespace, and its working
-/// directory becomes the root of the new mount namespace.
+/// Starts a process in the namespaces of the process `pidfd`. The new process runs `child` and exits with its result.
+///
+/// This function also moves the caller into those namespaces, except for the PID namespace, and changes the caller's
+/// working directory to `/`. Therefore call it only from a temporary forked process that exits afterwards.
 ///
 /// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
 pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {

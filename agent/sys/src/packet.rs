@@ -7,7 +7,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 /// Maximum number of descriptors per packet.
 pub const MAX_DESCRIPTORS: usize = 32;
 
-/// Size of the control buffer for [`MAX_DESCRIPTORS`], in words so that it is aligned for `cmsghdr`.
+/// Size of the `sendmsg` and `recvmsg` control buffer, which must hold [`MAX_DESCRIPTORS`] descriptors. The buffer
+/// consists of `u64` words, so that it is aligned for `cmsghdr`.
 const CONTROL_WORDS: usize = 32;
 const _: () = assert!(
     // SAFETY: `CMSG_SPACE` only computes a size.
@@ -20,7 +21,7 @@ const _: () = assert!(
 pub struct Packet {
     /// Number of bytes received. If this is zero and no descriptors arrived, the peer has closed the connection.
     pub length: usize,
-    /// The descriptors that came along, close-on-exec.
+    /// The file descriptors that arrived with the packet. They are close-on-exec.
     pub descriptors: Vec<OwnedFd>,
     /// The packet was longer than the buffer, or had too many descriptors; the rest is lost.
     pub truncated: bool,
@@ -103,8 +104,9 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     };
     let mut descriptors = Vec::new();
-    // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the macros stay within that, even after
-    // truncation. Each number is a new descriptor without another owner. All are taken, to avoid leaks.
+    // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the `CMSG_*` macros stay within that length,
+    // even if the data was truncated. Each received descriptor is new and has no other owner. The loop takes ownership
+    // of all of them, so that none leaks.
     unsafe {
         let mut message = libc::CMSG_FIRSTHDR(&raw const header);
         while !message.is_null() {

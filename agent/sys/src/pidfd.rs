@@ -21,7 +21,8 @@ impl PidFd {
         unsafe { owned(number) }.map(PidFd)
     }
 
-    /// Opens the process with this pid and start time. Returns `None` if it is gone; a zombie still exists.
+    /// Opens the process with this pid and start time. Returns `None` if there is no such process. A process that has
+    /// exited but has not been reaped (a zombie) can still be opened.
     pub fn open_started(pid: i32, start_time_ticks: u64) -> io::Result<Option<PidFd>> {
         let pidfd = match PidFd::open(pid) {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(None),

@@ -6,14 +6,15 @@ use std::os::unix::fs::MetadataExt;
 
 /// Returns the number of threads of this process.
 pub fn threads() -> io::Result<u64> {
-    // The directory's link count is two plus the number of threads, which avoids listing it.
+    // The link count of `/proc/self/task` is two plus the number of threads. Reading it is cheaper than listing the
+    // directory.
     Ok(fs::metadata("/proc/self/task")?.nlink().saturating_sub(2))
 }
 
 /// Returns a process's start time in clock ticks since boot (field 22 of `/proc/<pid>/stat`). Boot id, pid and start
 /// time identify a process uniquely. Fails with `NotFound` if the process does not exist.
 pub fn start_time(pid: i32) -> io::Result<u64> {
-    // A single read returns the line, and the field is well within the buffer.
+    // One read is enough, because the start time field lies within the first 1024 bytes.
     let mut line = [0; 1024];
     let read = File::open(format!("/proc/{pid}/stat")).and_then(|mut file| file.read(&mut line));
     let length = match read {

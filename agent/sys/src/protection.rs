@@ -7,8 +7,8 @@ use std::os::fd::{AsFd, AsRawFd};
 pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     let fd = file.as_fd().as_raw_fd();
     let mut flags: libc::c_int = 0;
-    // SAFETY: the descriptor is open, and the kernel writes one int. The flags have 32 bits on every file system,
-    // despite the size encoded in the request number.
+    // SAFETY: the descriptor is open, and the kernel writes one int. The ioctl number declares a `long` argument, but
+    // every file system writes only 32 bits.
     if unsafe { libc::ioctl(fd, libc::FS_IOC_GETFLAGS, &raw mut flags) } != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -24,6 +24,6 @@ pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     Ok(true)
 }
 
-// Flag values from `linux/fs.h`.
+// The immutable and append-only file flags: `FS_IMMUTABLE_FL` and `FS_APPEND_FL` in `linux/fs.h`.
 const FS_IMMUTABLE: libc::c_int = 0x10;
 const FS_APPEND: libc::c_int = 0x20;

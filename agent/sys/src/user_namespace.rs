@@ -12,7 +12,8 @@ use nix::unistd::Pid;
 /// `SECBIT_NO_SETUID_FIXUP`: a process keeps its capabilities when its user changes.
 const KEEP_CAPABILITIES: libc::c_ulong = 1 << 2;
 
-/// Stack of the child, which makes only three system calls.
+/// Stack for the temporary child process that creates the user namespace. The child makes only three system calls, so a
+/// small stack is enough.
 #[repr(C, align(16))]
 struct Stack([u8; 16 << 10]);
 
@@ -42,7 +43,8 @@ fn configure(child: Pid, map: &str) -> io::Result<OwnedFd> {
     Ok(File::open(format!("/proc/{child}/ns/user"))?.into())
 }
 
-/// The child has no exit signal, so other code that waits for children neither notices nor reaps it.
+/// Starts a child that creates a user namespace of the user `owner`, and returns its pid after it has exited. The
+/// caller must reap it. The child sends no SIGCHLD, so other code that waits for children neither notices nor reaps it.
 fn exited_child(owner: u32) -> io::Result<Pid> {
     let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES;
     let argument = std::ptr::without_provenance_mut(owner as usize);
@@ -57,12 +59,15 @@ fn exited_child(owner: u32) -> io::Result<Pid> {
     Ok(Pid::from_raw(pid?))
 }
 
-/// Runs in the child, and returns 0 or an errno. The kernel makes the effective user the owner of a new namespace. The
-/// capabilities are kept, because many hosts let only privileged processes create user namespaces.
+/// Creates a user namespace that belongs to the user `owner`. Runs in the temporary child, and returns 0 or an errno.
+///
+/// The kernel makes the effective user the owner of a new namespace, so the child first switches to `owner`. It keeps
+/// its capabilities during that switch, because many hosts let only privileged processes create user namespaces.
 extern "C" fn enter_new_namespace(owner: *mut libc::c_void) -> libc::c_int {
     let unchanged = libc::uid_t::MAX;
-    // SAFETY: no call takes a pointer. The raw setresuid changes only this process, while libc's would signal the threads of
-    // the parent. `errno` is that of the parent's sleeping thread.
+    // SAFETY: no call takes a pointer. The raw setresuid system call changes only this process, whereas libc's wrapper
+    // would signal the parent's threads. The child shares `errno` with the parent thread that cloned it, but that
+    // thread sleeps until the child exits.
     let failed = unsafe {
         libc::prctl(libc::PR_SET_SECUREBITS, KEEP_CAPABILITIES) == -1
             || libc::syscall(libc::SYS_setresuid, unchanged, owner.addr(), unchanged) == -1

@@ -19,7 +19,8 @@ fn processor_time_agrees_with_the_controller() {
         let task = rig.counted(&accounting, &format!("task{attempt}"));
         let stolen = stolen_ns();
         task.python("import time\nwhile time.process_time() < 0.3: pass\n");
-        // A process's last time slice is counted when it leaves the CPU, which is after its parent was notified.
+        // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
+        // the CPU, which can be after its parent has seen the exit.
         let ratio = eventually("the last slice to count", || {
             let witness = |_| task.usage(&accounting).counters.on_cpu_ns;
             let before = witness(());
@@ -27,7 +28,8 @@ fn processor_time_agrees_with_the_controller() {
             let stat = std::fs::read_to_string(task.cgroup.join("cpu.stat")).expect("reads");
             let usage = stat.lines().find_map(|line| line.strip_prefix("usage_usec "));
             let controller_ns = usage.expect("usage").parse::<f64>().expect("a number") * 1e3;
-            // eBPF includes steal time, but the cgroup controller does not.
+            // Subtract the steal time (time that the hypervisor took from this virtual machine). The CPU time from eBPF
+            // includes it, but the CPU time from the cgroup controller does not.
             let taken = (stolen_ns() - stolen).min(before as f64 - controller_ns).max(0.0);
             (before > 0 && before == witness(())).then(|| (before as f64 - taken) / controller_ns)
         });
@@ -88,8 +90,8 @@ fn direct_io_is_counted_to_the_byte() {
     let written = writer.usage(&accounting).counters;
     assert_eq!((written.written_bytes, written.write_operations), (BYTES, 32));
 
-    // If the program or the file's metadata was evicted from the cache, reading them counts too. The next attempt finds
-    // them cached.
+    // Retry until the counts are exact. If the `dd` binary or the file's metadata is not in the page cache, reading
+    // them from disk adds to the task's counts. By the next attempt they are cached.
     let mut seen = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
         let reader = rig.counted(&accounting, &format!("reader{attempt}"));
@@ -109,12 +111,13 @@ fn direct_io_is_counted_to_the_byte() {
 fn short_tasks_leave_no_map_entries() {
     const TASKS: u64 = 500;
     const DATAGRAM: u64 = 20 + 8 + 10;
-    // Slow machines run one round, because all rounds take many minutes on an emulated CPU.
+    // Run only one round of `TASKS` tasks on a slow machine: 20 rounds take many minutes on an emulated CPU.
     let rounds: u64 = if time_scale() == 1 { 20 } else { 1 };
     let rig = Rig::new("many");
     let accounting = rig.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
-    // No process listens on the port, which does not matter to the sender.
+    // The script forks one process per cgroup, and each process sends one UDP datagram. Sending succeeds although no
+    // process listens on the destination port.
     let live = "import os, socket, sys\n\
         for group in sys.stdin.read().split():\n\
         \x20   pid = os.fork()\n\

@@ -24,7 +24,8 @@ fn allows_only_granted_devices_under_any_name() {
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
     let directory = rig.directory.path();
-    // Nodes for /dev/zero, /dev/kmsg and the first loop device under other names. They stand in for GPUs.
+    // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in place of devices
+    // such as GPUs, which the test machine may lack.
     node(directory, "safe", SFlag::S_IFCHR, 1, 5);
     node(directory, "messages", SFlag::S_IFCHR, 1, 11);
     node(directory, "disk", SFlag::S_IFBLK, 7, 0);
@@ -65,7 +66,7 @@ fn allows_only_granted_devices_under_any_name() {
     });
     assert_eq!((disk.major, disk.minor), (7, Some(0)));
 
-    // A revocation applies from the next open.
+    // Revoke the task's access to the device. The task's next attempt to open the device must fail.
     accounting.admit(some.id, &grant(&[])).expect("changes");
     assert_eq!(attempt(&some, "later"), "ok EPERM EPERM EPERM\nrefused");
 }

@@ -1,4 +1,5 @@
-//! Tests that enforcement continues while no agent runs and during takeovers.
+//! Tests that eBPF keeps enforcing restrictions while no agent runs, and while a restarted agent adopts or replaces the
+//! programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,8 +94,8 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let (owner, said) = Owner::start(&rig);
     assert_eq!(said, "Fresh []");
     let mut prober = Prober::new(&task);
-    // Read the task's count of denied binds from the pinned map. That count is the only sign that the prober is still
-    // trying to bind.
+    // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a forbidden port in a
+    // loop, and only a rising count shows that it is still trying.
     let maps = |task: &Task| {
         let path = rig.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();
@@ -129,7 +130,8 @@ fn replacing_programs_keeps_enforcement_and_counters() {
     let mut prober = Prober::new(&task);
     prober.goes_on(denials(&first));
     for round in 1..=5usize {
-        // Trailing bytes change the object's digest, but the loader ignores them.
+        // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new digest and counts as a
+        // new version, but its programs are unchanged.
         let mut options = rig.options();
         let mut bytes = options.object.bytes().to_vec();
         bytes.extend(vec![0; round * 8]);

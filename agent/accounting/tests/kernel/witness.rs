@@ -11,7 +11,7 @@ use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 use crate::network::{DATAGRAMS, RECEIVER, send};
 use crate::rig::{Rig, eventually};
 
-/// Returns the program id for each attach type of the agent's cgroup.
+/// Returns the ids of the eBPF programs that are attached to the cgroup with the id `root`, keyed by attach type.
 fn attached(root: u64) -> BTreeMap<String, u32> {
     let of_root = |link: LinkInfo| match link.info {
         LinkTypeInfo::Cgroup(cgroup) if cgroup.cgroup_id == root => {
@@ -99,8 +99,8 @@ fn libbpf_run_counts_and_map_values_match_usage() {
         let how = format!("{how:?}");
         after[&how] - before[&how]
     };
-    // Each program runs once per packet of the task, because it is attached to the agent's cgroup and sees no other
-    // traffic.
+    // The egress and ingress programs each run exactly once per datagram that the task sent. They are attached to this
+    // test's root cgroup, so they see no other traffic.
     assert_eq!(ran(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
     assert_eq!(ran(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
     assert_eq!(

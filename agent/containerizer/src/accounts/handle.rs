@@ -269,8 +269,8 @@ impl Accounts {
         self.shared.table().refusals(container)
     }
 
-    /// Returns the wait status that the kernel reported for a container's first process. Used if init recorded no
-    /// status.
+    /// Returns the wait status that eBPF reported for a container's first process (its init). This is the fallback if
+    /// init did not save the command's exit status.
     pub(crate) fn ended(&self, container: &ContainerId) -> Option<i32> {
         self.wait()?;
         self.shared.drain();

@@ -42,10 +42,11 @@ impl AccountsOptions {
         self.bpffs.join("mezzo")
     }
 
-    /// Returns the pin directory of the agent with this cgroup root. The root identifies the agent, because only one agent
-    /// at a time may use a root.
+    /// Returns the bpffs directory in which an agent pins its eBPF maps and links. The directory is named after the
+    /// agent's root cgroup `cgroups_root`, which only one agent at a time may use.
     pub(super) fn pins(&self, cgroups_root: &str) -> PathBuf {
-        // Names in a bpffs cannot contain dots or slashes. The escaping must keep different roots distinct.
+        // File names in a bpffs cannot contain dots or slashes, so escape them. Escape `_` too, so that different roots
+        // never get the same name.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");
         self.agents().join(name.replace('/', "_s"))
     }

@@ -107,8 +107,9 @@ impl AccountTable {
         self.entries.get(container)?.ended
     }
 
-    /// Records an event and returns it if it should be logged. Repeated refusals, and refusals beyond the limit per
-    /// minute, are not returned.
+    /// Records an eBPF event for its container, and returns the event if it should be logged. A denied port or device
+    /// access is not returned if it repeats a recent denial, or if the container has reached its limit of logged
+    /// denials per minute.
     pub(super) fn note(&mut self, event: &Event) -> Option<NotableEvent> {
         let entry = self.entries.get_mut(self.numbers.get(&event.task)?)?;
         match event.what {
@@ -135,8 +136,9 @@ impl AccountTable {
     }
 }
 
-/// Returns whether two refusals are duplicates. The port is ignored for ephemeral ports, which differ each time, and in
-/// observe mode, where the event does not say whether the port was ephemeral.
+/// Returns whether two denied accesses count as duplicates. Ephemeral ports differ each time, so their numbers are not
+/// compared. Under `PortPolicy::Observe`, port numbers are never compared, because the event does not say whether the
+/// port was ephemeral.
 fn alike(one: &EventKind, other: &EventKind) -> bool {
     let without_port = |what: &EventKind| match *what {
         EventKind::PortDenied { how, transport, ipv6, enforced, .. }

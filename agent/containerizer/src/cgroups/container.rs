@@ -23,8 +23,9 @@ use super::{
 const KILL_ROUNDS: usize = 64;
 /// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
-/// Number of processes that are killed per listing of a cgroup. Each process of a batch needs an open pidfd. Listing
-/// the cgroup again for each process would take minutes for a container with thousands of processes.
+/// Number of processes that are killed in one batch. To guard against pid reuse, a batch opens a pidfd per process and
+/// then rereads the cgroup's process list. Larger batches need more file descriptors; rereading the list for every
+/// single process would take minutes for thousands of processes.
 const KILL_BATCH: usize = 128;
 /// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
@@ -365,8 +366,8 @@ impl ContainerCgroup {
             let mut last = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
-                    // The cgroup is still busy. Wait for the kernel's notification, then pause briefly because v1 does
-                    // not notify.
+                    // The previous attempt failed with EBUSY. Wait until the cgroup has no processes. Then pause,
+                    // because the directory can stay busy a little longer, and cgroup v1 has no notification for that.
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
@@ -416,13 +417,15 @@ impl ContainerCgroup {
     }
 }
 
-/// Opens those of `pids` that are still in the sorted list that `members` returns. A pid may have been reused since it
-/// was listed, so `members` is called after the pidfds have pinned the processes.
+/// Opens a pidfd for each process in `pids` that is still in the cgroup. `members` must return the cgroup's current
+/// pids, sorted. It is called after the pidfds are open, to filter out pids that an unrelated process has reused in the
+/// meantime.
 pub(super) fn open_members(
     pids: &[i32],
     members: impl FnOnce() -> Result<Vec<i32>, CgroupError>,
 ) -> Result<Vec<PidFd>, CgroupError> {
-    // Reserve a descriptor for `members`, in case the pidfds take all free descriptors.
+    // Keep one file descriptor in reserve while the pidfds are opened. The pidfds may use up all other descriptors, and
+    // `members` needs a descriptor to read the cgroup's process list.
     let reserved = File::open("/dev/null");
     let opened =
         Vec::from_iter(pids.iter().filter_map(|pid| Some((*pid, PidFd::open(*pid).ok()?))));

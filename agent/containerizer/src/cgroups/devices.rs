@@ -7,8 +7,8 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind, SAFE_DEVICES};
 
 use super::{CgroupError, files};
 
-/// Denies all devices except the safe defaults and `devices`, then verifies the list. Changing the list briefly denies
-/// all devices, and fails if the cgroup has children.
+/// Restricts the cgroup `dir` to `SAFE_DEVICES` and `devices`, then verifies the result in `devices.list`. If the rules
+/// have to change, all devices are denied for a moment. Such a change fails if the cgroup has child cgroups.
 pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     let mut wanted = rules(devices);
     wanted.sort_unstable();

@@ -18,8 +18,8 @@ pub struct OomVictim {
 /// Maximum size of a `/dev/kmsg` record.
 const RECORD_BYTES: usize = 8192;
 
-/// Returns the latest victim in the cgroup `name`. `None` does not rule out a kill: the kernel log is limited in size
-/// and rate, and may be unreadable.
+/// Returns the process that the out-of-memory killer killed most recently in the cgroup `name`. `None` does not rule
+/// out a kill: the kernel log is limited in size and rate, and may be unreadable.
 pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
     let mut log =
         fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg").ok()?;

@@ -12,7 +12,7 @@ use super::{CgroupError, Version, files};
 
 /// CPU quota period, in microseconds.
 pub const CPU_PERIOD_US: u64 = 100_000;
-/// Minimum quota per period; below it the kernel's granularity starves a container.
+/// Minimum CPU quota per period, in microseconds. The kernel rejects a quota below 1 ms.
 pub const MIN_CPU_QUOTA_US: u64 = 1_000;
 /// Minimum CPU shares that the kernel accepts.
 pub const MIN_CPU_SHARES: u64 = 2;
@@ -150,8 +150,8 @@ pub(super) fn set_memory(
     };
     match version {
         Version::V1 => {
-            // The limit on memory plus swap must never be below the memory limit. So the order of the two writes depends on
-            // whether the limit rises or falls.
+            // The kernel rejects a limit on memory plus swap that is below the memory limit. So write the combined
+            // limit first when raising the limits, and last when lowering them.
             let both = dir.join("memory.memsw.limit_in_bytes");
             let set_both = || {
                 if !both.exists() {
@@ -229,8 +229,8 @@ pub(super) fn set_pids(
 /// system, so that an administrator can still log in and kill the tasks.
 const TASKS_EIGHTHS: u64 = 7;
 
-/// Maximum number of processes and threads of all containers together. The kernel has `pid_max` process ids, and memory
-/// for `threads_max` threads.
+/// Returns the limit on the processes and threads of all containers together. It is a fraction of the smaller of the
+/// sysctls `kernel.pid_max` and `kernel.threads-max`.
 pub(super) fn pids_of_all(pid_max: u64, threads_max: u64) -> u64 {
     (pid_max.min(threads_max) / 8 * TASKS_EIGHTHS).max(1)
 }

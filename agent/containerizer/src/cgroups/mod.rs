@@ -2,14 +2,14 @@
 //!
 //! One interface covers two layouts. On a **unified** machine (cgroup v2 only) a container has one directory,
 //! `<mount>/<root>/<container>`. On a **hybrid** machine the controllers live in v1 hierarchies and a container has one
-//! directory in each of them plus, where it is mounted, one in the v2 tree: that tree has no controllers there, but it
-//! reports when a container is empty and can kill all its processes with one write.
+//! directory in each of them and, if the v2 tree is mounted, one in that tree. The v2 tree then has no controllers, but
+//! it reports when a container is empty and can kill all its processes with one write.
 //!
 //! - [`Facts`] describes the machine's hierarchies, detected once at startup.
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.
-//! - [`ContainerCgroup`] is one container's groups: limits, usage, kill, wait, remove.
+//! - [`ContainerCgroup`] sets one container's limits, reads its usage, kills its processes and removes its cgroups.
 //! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
-//! - [`OomWatch`] reports out-of-memory kills from kernel events. Failure counters are unreliable and not used.
+//! - [`OomWatch`] reports out-of-memory kills from kernel events.
 //!
 //! `cgroups-rs` writes the settings that it handles correctly on both versions. This module implements the rest: weight
 //! conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.

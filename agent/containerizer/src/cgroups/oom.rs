@@ -1,8 +1,8 @@
-//! Out-of-memory kills, reported by the kernel's events.
+//! Detects out-of-memory kills through the kernel's notifications.
 //!
-//! v2 raises a priority event on `memory.events` after each kill. v1 signals an eventfd when memory has run out, *before*
-//! it kills, so the kill counter is polled until it increases. Failure counters are not used: they stay 0 when memory and
-//! swap share one limit.
+//! Cgroup v2 signals `POLLPRI` on `memory.events` after each kill. Cgroup v1 signals an eventfd when memory has run
+//! out, *before* it kills, so the kill counter is then polled until it increases. The counters of failed allocations
+//! (`failcnt`) are not used: they stay 0 when memory and swap share one limit.
 
 use std::fmt;
 use std::fs::File;
@@ -35,7 +35,8 @@ enum Source {
 }
 
 impl OomWatch {
-    /// Begins to watch the memory cgroup `dir`. Kills that happened before count too. Needs a tokio runtime.
+    /// Starts watching the memory cgroup `dir` for out-of-memory kills. Kills from before this call are reported too.
+    /// Needs a tokio runtime.
     pub(super) fn open(dir: &Path, version: Version) -> Result<Self, CgroupError> {
         let source = match version {
             Version::V1 => {
@@ -198,8 +199,8 @@ impl OomReport {
         Ok(OomReport {
             limit_bytes,
             usage_bytes,
-            // Before Linux 5.19, v2 does not record the peak usage. At an out-of-memory kill, the usage had reached the
-            // limit.
+            // Before Linux 5.19, cgroup v2 does not record the peak usage. Use the limit as the peak then, because the
+            // usage reached the limit when the kill happened.
             peak_bytes: peak.unwrap_or(usage_bytes.max(limit_bytes)),
             kills: kills(dir, version)?,
             victim: kernel_log::victim_in(name),

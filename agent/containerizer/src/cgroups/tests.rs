@@ -234,7 +234,8 @@ async fn enforces_cpu_quota() {
     group.set_cpu(&CpuLimits::of_millis(200, Some(200))).expect("cpu");
     let mut child = inside(&group, "echo up; while :; do :; done");
     assert_eq!(first_line(&mut child), "up\n");
-    // Use the kernel's period count as the clock, which is independent of the machine's load.
+    // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does not depend on the
+    // machine's load.
     let cpu = || group.usage().expect("usage").cpu.expect("is counted");
     let begin = cpu();
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -303,7 +304,8 @@ async fn enforces_pids_limit() {
     group.destroy().await.expect("destroy");
 }
 
-/// Regression test: eight containers with the default limit used up a machine's process ids.
+/// Regression test: eight containers, each within its default process limit, together used up all process ids of a
+/// machine.
 #[test]
 fn total_pids_limit_is_below_the_kernel_limit() {
     assert_eq!(limits::pids_of_all(32_768, 192_690), 28_672);
@@ -371,7 +373,8 @@ async fn v1_controller_restricts_devices() {
         let device = makedev(195, minor);
         mknod(&directory.path().join(name), SFlag::S_IFCHR, mode, device).expect("a node");
     }
-    // The rules also apply in a child cgroup. Opening an allowed device without a driver gives ENXIO.
+    // The script opens both nodes from a child cgroup, where the device rules must apply too. No driver serves these
+    // devices, so opening the allowed node fails with ENXIO, and opening the denied node fails with EPERM.
     let script = format!(
         "cd {}; mkdir {deeper}; echo 0 > {deeper}/cgroup.procs; : < /dev/null; \
          for node in mine other; do (: < $node) 2>&1 | sed 's/.*: //'; done | tr '\\n' ','; echo",
@@ -409,7 +412,8 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
     let second = Cgroups::open(&root.facts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
-    // Other users must not be able to open the root directory: a task could take its lock when the agent exits.
+    // Other users must not be able to open the agent's root cgroup directory. Otherwise a task could lock the directory
+    // after the agent exits, and so keep the agent from restarting.
     let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("is there"));
     assert_eq!(mode & 0o777, 0o711);
     for bad in ["", "..", "a/b", ".hidden", "launcher", "a b", "a\nb"] {

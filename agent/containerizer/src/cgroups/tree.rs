@@ -169,8 +169,8 @@ impl Cgroups {
             });
             if let Err(e) = created {
                 for cgroup_dir in &group.cgroup_dirs()[..made] {
-                    // Roll back: the directory is new and empty. If the removal fails too, recovery finds the cgroup as an
-                    // orphan.
+                    // Remove the directories that were already created; they are still empty. If a removal fails, the
+                    // agent finds the leftover cgroup at its next start and treats it as an orphan.
                     let _ = fs::remove_dir(&cgroup_dir.dir);
                 }
                 return Err(e);
@@ -236,7 +236,8 @@ impl Cgroups {
             .map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    /// Returns a container's cgroup path relative to the mount points, with a leading '/', as stored in its record.
+    /// Returns the path `/<root>/<id>` of a container's cgroup, relative to the mount point of each hierarchy. The
+    /// agent stores this path in the container's record.
     pub fn path_of(&self, id: &str) -> String {
         format!("/{}/{id}", self.inner.root)
     }
@@ -311,7 +312,8 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
     })
 }
 
-/// Maximum wait for the lock of an agent that has exited. A child that it had just forked holds the lock until `exec`.
+/// Maximum time to wait for the lock on the agent's root cgroup. The lock can briefly outlive the previous agent: a
+/// child process that the agent had just forked holds the lock until the child calls `exec`.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Takes an exclusive lock on the agent's root cgroup directory `dir`, so that no other agent uses that cgroup.
@@ -324,7 +326,7 @@ fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })
 }
 
-/// Rejects ids that are unsafe as directory names. The master chooses the ids.
+/// Rejects container ids that are unsafe as directory names, or that equal the name of the launcher's cgroup.
 fn check_name(id: &str) -> Result<(), CgroupError> {
     let harmless = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if id.is_empty()

@@ -1,9 +1,9 @@
-//! Reconstructs the user and environment of a task that the launcher does not know, because an earlier launcher started
-//! it.
+//! Reconstructs the user and environment with which to run a check command. This is needed if the launcher has
+//! restarted since it started the container, and so no longer knows them.
 //!
 //! User, groups, capabilities and seccomp filter must not be read from the container's processes, because a task can
-//! change them. The user is the sandbox's owner, which only root can change. The environment is read from the first
-//! process. That is safe, because no variable gives the check more privileges than the task has.
+//! change them. Instead the check runs as the sandbox's owner, which only root can change. The environment is read from
+//! the container's first process. That is safe, because no variable gives the check more privileges than the task has.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -25,8 +25,8 @@ const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 /// Returns the credentials for a command in the container, with the default capabilities and seccomp filter of tasks.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
     let (uid, gid, groups) = if target.has_image {
-        // The host does not know the user names of an image, so use the ids of the sandbox's owner. Only root in the
-        // image can change that owner, and only to another user of the image.
+        // The users of an image are not in the host's user database, so use the numeric ids of the sandbox's owner.
+        // That is safe: only the container's root can change the owner, and only to another user of the container.
         let sandbox = fs::symlink_metadata(&target.sandbox)?;
         (sandbox.uid(), sandbox.gid(), Vec::new())
     } else {

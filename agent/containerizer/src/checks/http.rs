@@ -105,9 +105,10 @@ async fn get(
     let mut response = pin!(sender.send_request(request));
     let response = tokio::select! {
         biased;
-        // The response future is not cancel-safe, so the other branch also awaits it to completion.
+        // Poll the response future by reference, so that the branch below can still await it.
         response = &mut response => response?,
-        // Resolves when the connection ends. Protocol errors after the response head are ignored.
+        // The connection ended first. A response that has already arrived is still used, even if the connection ended
+        // with a protocol error.
         ended = connection => match (response.await, ended) {
             (Ok(response), _) => response,
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),

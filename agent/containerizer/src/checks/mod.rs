@@ -4,14 +4,14 @@
 //! |---|---|
 //! | command | the launcher starts it in the container's namespaces and control groups, as the task's user, with the task's environment and the check's own, in the sandbox; its output goes to the task's `stderr` |
 //! | TCP | a socket of the task's network namespace connects to the loopback interface |
-//! | HTTP(S) | over such a socket, GET; certificates are not verified; redirects are followed as long as they lead back to the task |
+//! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; redirects are followed as long as they lead back to the task |
 //!
-//! Network checks start no process, and nothing polls. A check that times out is abandoned, and its command is killed
-//! with all descendants. The core schedules checks and acts on the results (`mezzo-agent-core`, `checks`).
+//! TCP and HTTP checks run inside the agent and start no process. A check that times out is abandoned, and its command
+//! is killed with all descendants. The module `checks` of `mezzo-agent-core` schedules checks and acts on the results.
 //!
 //! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
-//! - `context`: for commands in containers that the launcher does not remember;
+//! - `context`: reconstructs the user and environment for a check command after the launcher has restarted;
 //! - `command`, `network`, `http`, `tls`: the probes.
 
 mod command;
@@ -40,8 +40,8 @@ use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
 use crate::isolators::Isolators;
 
-/// Maximum number of concurrent check commands per framework. Each takes a process in its task's cgroups and a socket
-/// in the agent. Further commands wait, and waiting does not count towards their timeout.
+/// Maximum number of check commands that one framework may run at the same time. Each command needs a process in the
+/// task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards their timeout.
 const COMMANDS_AT_ONCE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
@@ -52,8 +52,9 @@ const CONNECTIONS_AT_ONCE: usize = 1024;
 /// State shared by all checks.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    /// Limits concurrent check commands per framework, because a check without a timeout can hold its permit forever.
-    /// No global limit is needed: a container runs only one check of each kind at a time.
+    /// Limits the number of concurrent check commands. The limit is per framework, so that one framework's checks that
+    /// never finish cannot block the checks of other frameworks. The total is bounded too, because a container runs
+    /// only one check of each kind at a time.
     commands: FrameworkPermits,
     starts: Semaphore,
     connections: FrameworkPermits,
@@ -88,8 +89,8 @@ impl Checks {
         })
     }
 
-    /// Runs one check, for at most `timeout`. `launcher` finds the launcher and may block. Dropping the future cancels
-    /// the check.
+    /// Runs one check, for at most `timeout`. The closure `launcher` returns the client of the launcher process, which
+    /// starts check commands; the closure may block. Dropping the future cancels the check.
     pub(crate) async fn run_probe(
         self: &Arc<Self>,
         target: Target,

@@ -14,8 +14,8 @@ fn gone() -> io::Error {
     io::Error::other("the task has ended")
 }
 
-/// Runs `read`, which looks up a process by pid, then checks that `pidfd` is still alive. That proves the pid was not
-/// reused.
+/// Runs `read`, which accesses a process by its pid, and then fails if the process of `pidfd` has exited. If that
+/// process is still alive, its pid cannot have been reused, so `read` accessed the right process.
 pub(super) fn read_of<T>(pidfd: &PidFd, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let read = read();
     if pidfd.wait(Some(Duration::ZERO))? {

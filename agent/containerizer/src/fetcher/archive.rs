@@ -28,7 +28,7 @@ const BUFFER: usize = 128 * 1024;
 pub(super) enum Kind {
     /// A tar archive, compressed or not.
     Tar,
-    /// One compressed file.
+    /// A single gzip-compressed file that is not a tar archive.
     Gzip,
     Zip,
 }

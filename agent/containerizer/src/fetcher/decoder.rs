@@ -1,8 +1,9 @@
-//! Opening archives, with bounded memory.
+//! Opens archives, and limits the memory that unpacking them may use.
 //!
-//! An archive dictates the memory needed to unpack it: 8 MiB with the usual xz and zstd settings, 128 MiB or more with the
-//! highest, and a few hundred bytes for each zip entry. A framework could exhaust the agent's memory with small archives.
-//! So each principal unpacks one memory-hungry archive at a time, and never waits for another principal.
+//! The creator of an archive decides how much memory unpacking needs: 8 MiB with the usual xz and zstd settings, 128
+//! MiB or more with the highest settings, and a few hundred bytes for each zip entry. A framework could thus exhaust
+//! the agent's memory with many small archives. To prevent that, the tasks of one principal may unpack only one
+//! memory-hungry archive at a time. Different principals do not wait for each other.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -31,7 +32,7 @@ enum Compression {
 }
 
 impl Compression {
-    /// Finds out how a file is compressed by its first bytes, as tar(1) does. Names are often wrong.
+    /// Detects a file's compression from its first bytes, as tar(1) does, because file name extensions are often wrong.
     fn of(content: &[u8]) -> Compression {
         let beginnings: [(&[u8], Compression); 4] = [
             (&[0x1f, 0x8b], Compression::Gzip),
@@ -63,8 +64,9 @@ const LARGE: Memory = Memory { xz_bytes: 256 << 20, zstd_window_log: 27, zip_lis
 /// Opens a tar archive and decompresses it if necessary.
 ///
 /// # Errors
-/// The archive is damaged or needs too much memory, or the launch was cancelled while it waited for another archive of its
-/// principal. If only a later one of several concatenated streams needs more memory, the error occurs during reading.
+/// Fails if the archive is damaged or needs too much memory, or if the launch is cancelled while it waits for
+/// permission to use more memory. If the file consists of several compressed streams, only the first is checked here. A
+/// later stream that needs too much memory causes a read error instead.
 pub(super) fn open(
     mut input: BufReader<File>,
     context: &Context<'_>,
@@ -155,7 +157,8 @@ impl Users {
 }
 
 impl LargeArchives {
-    /// Waits until the launch's principal has no other large archive open.
+    /// Waits until the framework's principal has no other archive open with the higher memory limits, then returns the
+    /// permit to use those limits.
     fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
         let principal = context.principal.map(str::to_owned);
         let mut principals = self.0.principals();

@@ -19,7 +19,8 @@ const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
 pub(super) const WEB_MODE: u32 = 0o644;
-/// Mask of the permission bits that the copy of a local file keeps. The task's user can always read the copy.
+/// The copy of a local file gets the source's mode, masked with `LOCAL_MODES`. `READABLE` is then added, so that the
+/// task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 

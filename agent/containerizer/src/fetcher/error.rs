@@ -11,7 +11,8 @@ pub struct FetchError {
     pub fault: FetchFault,
 }
 
-/// The step that failed. Messages include their causes, because they become the message of a task status.
+/// The reason why a fetch failed. Each error message includes its underlying cause, because the message is sent to the
+/// framework in a task status update.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchFault {
     #[error("the fetch was cancelled")]

@@ -33,7 +33,8 @@ pub(super) fn open(
     user: Option<FileAccess<'_>>,
     hidden: &[PathBuf],
 ) -> Result<File, FetchFault> {
-    // Look up the hidden paths as the agent, because the user may lack access. Paths that do not exist are skipped.
+    // Look up the inodes of the hidden paths before switching to the task's user, who may lack access to them. Skip
+    // paths that do not exist.
     let hidden: Vec<Identity> =
         hidden.iter().flat_map(fs::metadata).map(|facts| identity(&facts)).collect();
     let open = || {
@@ -55,7 +56,8 @@ pub(super) fn open(
 }
 
 fn open_regular(path: &str) -> Result<File, FetchFault> {
-    // Without O_PATH, opening a pipe could wait and opening a device could have effects.
+    // Open with `O_PATH` until the file's type is known. A normal open would block on a FIFO, and could have side
+    // effects on a device.
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
@@ -71,8 +73,8 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     if !found.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
-    // Reopen the same file, even if the path has changed. O_NONBLOCK keeps a file lease (fcntl(2)) from blocking the
-    // agent.
+    // Reopen the checked file for reading through `/proc/self/fd`, because its path may lead to another file by now.
+    // Without `O_NONBLOCK`, a task could block this call by holding a lease on the file (`F_SETLEASE`).
     File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY)
@@ -80,8 +82,8 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
         .map_err(FetchFault::OpenSource)
 }
 
-/// Returns whether the file or an ancestor is hidden. Runs as the user, because root may lack access on a network file
-/// system.
+/// Returns whether the file or one of its parent directories is in `hidden`. Runs with the permissions of the task's
+/// user, because root may lack access on a network file system.
 fn is_hidden(file: &File, hidden: &[Identity]) -> io::Result<bool> {
     if hidden.contains(&identity(&file.metadata()?)) {
         return Ok(true);

@@ -25,7 +25,8 @@ pub(super) enum Checksum {
     Sha512(String),
 }
 
-/// Fragments with these prefixes are meant as checksums, and must not be ignored silently.
+/// A URI fragment (the part after `#`) with one of these prefixes is meant as a checksum. If it is malformed or its
+/// algorithm is unsupported, the URI is rejected instead of being fetched unverified.
 const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {

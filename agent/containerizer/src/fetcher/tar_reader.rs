@@ -25,7 +25,7 @@ pub(super) struct TarReader<R> {
     padding_left: u64,
 }
 
-/// An archive entry to create.
+/// A file, directory or link in a tar archive.
 pub(super) struct Entry {
     pub(super) path: Vec<u8>,
     pub(super) mode: u32,

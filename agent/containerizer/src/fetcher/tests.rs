@@ -74,7 +74,7 @@ impl Fixture {
         self.directory.path().join("sandbox")
     }
 
-    /// A file outside the sandbox.
+    /// Creates a file outside the sandbox for a test to fetch, and returns its path.
     fn source(&self, name: &str, content: &[u8]) -> String {
         let path = self.directory.path().join(name);
         fs::write(&path, content).unwrap();
@@ -106,7 +106,7 @@ impl Fixture {
 fn write_errors_name_the_destination() {
     let place = Fixture::new();
     let source = place.source("source", b"content");
-    // A descriptor with O_PATH allows neither writing nor changing the mode.
+    // Open the destination with `O_PATH`, so that every attempt to write to it or change its mode fails.
     let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(&source).unwrap();
     let path = Path::new("bin/tool");
     let context = Context {
@@ -287,7 +287,8 @@ fn sends_decoded_user_names_and_passwords() {
     assert!(request.contains(&"authorization: Basic dXNlcjpwQHNzOg==".to_lowercase()), "{request}");
 }
 
-/// Marks the child process that fetches. Proxy variables set in this process would affect other tests.
+/// Environment variable that tells a child process of the test which URL to fetch. The fetch runs in a child process,
+/// because setting `http_proxy` in this process would affect other tests.
 const FETCH: &str = "MEZZO_TEST_FETCH";
 
 #[test]
@@ -499,7 +500,8 @@ fn refuses_files_of_the_agent_by_every_path() {
     fetch("working").unwrap();
 }
 
-/// Opening a pipe waits for a writer, and opening a device can have effects.
+/// The fetcher must not open special files: opening a FIFO blocks until it has a writer, and opening a device can have
+/// side effects.
 #[test]
 fn rejects_special_files_without_opening_them() {
     let place = Fixture::new();

@@ -133,8 +133,9 @@ impl Tree {
             Err(Errno::ENOENT) => {}
             Err(errno) => return Err(fault("open", path, errno)),
         }
-        // A directory is missing, so create the components one by one. Each step resolves its path from the sandbox's root,
-        // so that links within the sandbox keep working.
+        // Part of the path does not exist, so walk it and create each missing directory. Open each prefix from the
+        // sandbox's root: opened from its parent, `RESOLVE_BENEATH` would reject a symbolic link to another part of the
+        // sandbox.
         let mut so_far = PathBuf::new();
         let mut at =
             self.enter(&self.root, Path::new(".")).map_err(|errno| fault("open", path, errno))?;
@@ -188,7 +189,7 @@ fn remove(parent: impl AsFd, name: &OsStr, path: &Path) -> Result<(), FetchFault
 fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     let path = path.display().to_string();
     match errno {
-        // EXDEV means that RESOLVE_BENEATH was violated.
+        // With `RESOLVE_BENEATH`, `EXDEV` means that the path leads out of the sandbox.
         Errno::EXDEV => FetchFault::LedOut { path },
         errno => FetchFault::Sandbox { step, path, source: io::Error::from(errno) },
     }

@@ -99,18 +99,21 @@ impl Drop for WebAnswer<'_> {
 /// Returns the HTTP client, which is shared because building it loads the system's CA certificates.
 fn client() -> Result<&'static Client, FetchFault> {
     static CLIENT: LazyLock<Result<Client, String>> = LazyLock::new(|| {
-        // Fails harmlessly if a provider is already installed.
+        // Install the crypto provider for rustls. The call fails only if a provider is already installed, which is
+        // fine.
         let _ = ring::default_provider().install_default();
         let builder = || {
             Client::builder()
                 .redirect(Policy::limited(REDIRECTS_MAX as usize))
-                // A URL may contain a token, which must not leak to the redirect target.
+                // Send no `Referer` header: it would reveal the original URL, which may contain a token, to the target
+                // of a redirect.
                 .referer(false)
                 // Do not pool connections: each fetch has its own runtime, and a connection cannot outlive its runtime.
                 .pool_max_idle_per_host(0)
                 .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         };
-        // A machine without CA certificates can still fetch http:// URLs.
+        // If building the client fails, retry without CA certificates, so that a machine that has none can still fetch
+        // `http://` URLs.
         let client = builder().build().or_else(|_| builder().tls_certs_only([]).build());
         client.map_err(|error| error.to_string())
     });
@@ -138,7 +141,7 @@ async fn with_stall_timeout<T>(
     }
 }
 
-/// Converts a client error to a fault for the task's owner.
+/// Converts an error of the HTTP client to a `FetchFault`, whose message is meant for the task's owner.
 fn fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };

@@ -10,8 +10,8 @@ use std::rc::Rc;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
-/// The record that ends the list of a ZIP64 archive: its signature, and the offsets of its own size and of the number
-/// of entries. Both fields have eight bytes.
+/// Layout of the record that ends a ZIP64 archive's list of entries: the record's signature, the offset of the field
+/// with the record's size, and the offset of the field with the number of entries. Both fields are eight bytes long.
 const END_SIGNATURE: &[u8] = b"PK\x06\x06";
 const END_SIZE_AT: usize = 4;
 const END_ENTRIES_AT: usize = 32;
@@ -37,7 +37,8 @@ pub(super) fn open<R: Read + Seek>(
 pub(super) struct Limited<R> {
     input: R,
     bytes_max: u64,
-    /// Remaining bytes; `None` once the limit is lifted.
+    /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's list of entries has
+    /// been read.
     left: Rc<Cell<Option<u64>>>,
 }
 
@@ -74,7 +75,8 @@ impl<R: Read + Seek> Seek for Limited<R> {
     }
 }
 
-/// Returns the minimum size of the list that a ZIP64 end record announces, or 0 if `record` is no such record.
+/// Returns a lower bound for the size in bytes of the archive's list of entries, computed from the counts in a ZIP64
+/// end record. Returns 0 if `record` is not a ZIP64 end record.
 fn announced_bytes(record: &[u8]) -> u64 {
     if !record.starts_with(END_SIGNATURE) {
         return 0;

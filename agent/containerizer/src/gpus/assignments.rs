@@ -42,7 +42,8 @@ impl Assignments {
         Assignments { slots: ids.into_iter().map(slot).collect(), ending: BTreeSet::new() }
     }
 
-    /// Assigns exactly `wanted` GPUs, or fails. A container that already has GPUs keeps exactly those.
+    /// Assigns `wanted` GPUs to a container and returns their ids. Assigns none and fails if too few are free. If the
+    /// container already has GPUs, returns those and ignores `wanted`.
     pub(super) fn assign(
         &mut self,
         container: &ContainerId,
@@ -70,7 +71,8 @@ impl Assignments {
         Ok(self.of(container))
     }
 
-    /// Changes the number of a running container's GPUs to `wanted`. Shrinking releases the last GPUs first.
+    /// Changes the number of a running container's GPUs to `wanted`. When the number shrinks, the container keeps the
+    /// GPUs that come first in the inventory.
     pub(super) fn resize(
         &mut self,
         container: &ContainerId,

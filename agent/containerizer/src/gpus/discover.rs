@@ -10,7 +10,7 @@ use super::{Inventory, NamedError, named, nvml};
 pub struct GpuOptions {
     /// `--gpu-devices`: one device node per GPU. If set, NVML is not used.
     pub devices: Vec<PathBuf>,
-    /// `--nvml-library`: overrides the library search path.
+    /// `--nvml-library`: path of the NVML library. With `None`, the dynamic loader searches for the library.
     pub nvml_library: Option<PathBuf>,
 }
 

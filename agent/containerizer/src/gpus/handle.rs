@@ -118,7 +118,7 @@ impl Gpus {
         self.assignments().end(container);
     }
 
-    /// Releases the GPUs once the container and its record are gone.
+    /// Releases a container's GPUs. Call it after the container is destroyed and its checkpoint record is deleted.
     pub(crate) fn release(&self, container: &ContainerId) {
         if self.assignments().release(container) {
             self.inner.changed.notify_waiters();

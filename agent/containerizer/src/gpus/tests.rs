@@ -140,7 +140,8 @@ fn gpu_is_exclusive_until_released() {
     let refused = gpus.assign(&three, 1).expect_err("none is free");
     assert_eq!(refused.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
     assert_eq!(gpus.of(&three), [""; 0]);
-    // The master learns that a task has ended, and reuses its GPU, before the container is destroyed.
+    // The master may give an ended task's GPU to a new task while the old container is still being destroyed. So
+    // `three` is assigned GPU "a", but has to wait until `one` releases it.
     gpus.end(&one);
     assert_eq!(gpus.assign(&three, 1), Ok(vec!["a".to_owned()]));
     assert!(!gpus.has_all(&three) && gpus.has_all(&one));

@@ -1,4 +1,4 @@
-//! The clock that supplies the core with the current time.
+//! The clock from which the agent's state machine (its core) gets the current time.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

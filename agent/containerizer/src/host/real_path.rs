@@ -10,8 +10,8 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 /// Returns the absolute path without symbolic links, like [`Path::canonicalize`], but refuses the magic links of
 /// procfs.
 ///
-/// `canonicalize` looks up the whole prefix again for each component, which takes seconds for a chain of links in a
-/// deep directory. The kernel looks up each component once.
+/// This function lets the kernel resolve the path in one call, which looks up each component once. `canonicalize` looks
+/// up the whole prefix again for each component, which takes seconds for a chain of links in a deep directory.
 pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)

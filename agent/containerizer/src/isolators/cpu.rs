@@ -1,4 +1,5 @@
-//! `cpu`: a relative weight, and a quota that applies even on an idle machine.
+//! The `cpu` isolator. It gives a container a CPU weight, which matters only under contention, and optionally a CPU
+//! quota, which also applies on an idle machine.
 
 use async_trait::async_trait;
 

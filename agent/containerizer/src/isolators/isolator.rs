@@ -50,10 +50,10 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Sets up isolation inside the container. Its first process has all namespaces and mounts, and waits to start the
-    /// command.
+    /// Sets up isolation inside the container. At this step the container's first process has all its namespaces and
+    /// mounts, and is paused before it starts the command.
     ///
-    /// The wait costs a round trip, so this step runs only if an earlier step has set `plan.process.pause`.
+    /// Pausing slows down the launch, so this step runs only if `prepare` or `isolate` has set `plan.process.pause`.
     async fn attach(&self, _container: &Container) -> Result<(), BoxError> {
         Ok(())
     }

@@ -9,7 +9,8 @@ use std::mem::take;
 
 use mezzo_types::ContainerId;
 
-/// Bytes that a principal's containers may leave behind without consequences. Well-behaved tasks leave small files in a tmpfs.
+/// Bytes of shared memory that a principal's ended containers may leave allocated before its running containers become
+/// the first victims of the OOM killer. The limit is not zero, because ordinary tasks leave small files in a tmpfs.
 const LEFTOVER_BYTES_MAX: u64 = 64 << 20;
 
 /// The containers of each principal, and the memory that its ended containers have left. `C` is the handle of a container.
@@ -43,7 +44,8 @@ impl<C> LeftoverMemory<C> {
         account.unmarked.insert(id.clone(), handle);
     }
 
-    /// Removes an ended container that has left `bytes` behind. A repeated call changes nothing.
+    /// Removes an ended container, and adds the `bytes` of shared memory that it left allocated to its principal's
+    /// total. A repeated call changes nothing.
     pub(super) fn remove(&mut self, principal: &str, id: &ContainerId, bytes: u64) {
         let Some(account) = self.by_principal.get_mut(principal) else { return };
         if account.containers.remove(id) {

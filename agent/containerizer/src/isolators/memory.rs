@@ -1,4 +1,5 @@
-//! `memory`: a soft limit at the request, and a hard limit. An OOM kill ends the container.
+//! The `memory` isolator. It sets the cgroup's soft limit to the requested memory, and the hard limit to the
+//! container's memory limit. An OOM kill ends the whole container.
 
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
@@ -41,7 +42,8 @@ impl MemoryIsolator {
         self.leftovers().add(principal, id, cgroup.clone());
     }
 
-    /// Returns whether the container may be holding memory that ended containers of its principal have allocated.
+    /// Returns whether ended containers of this container's principal have left more shared memory allocated than is
+    /// tolerated. If so, this container is suspected of keeping that memory alive.
     fn may_hold_leftovers(&self, Container { principal, cgroup, .. }: &Container) -> bool {
         self.leftovers().is_over_limit(principal) && {
             let total = cgroup.shared_memory_of_all().unwrap_or(u64::MAX);
@@ -170,7 +172,7 @@ impl Isolator for MemoryIsolator {
     }
 }
 
-/// Only logs a failure, because a wrong OOM score is no reason to fail a container.
+/// Sets the OOM score of a container. A failure is only logged, because a wrong score is no reason to fail a container.
 fn set_oom_score(cgroup: &ContainerCgroup, score: u32) {
     if let Err(error) = cgroup.set_oom_score(score) {
         tracing::warn!(container = cgroup.id(), %error, "could not set the OOM score of a container");
@@ -186,8 +188,9 @@ fn machine_bytes() -> u64 {
     *BYTES
 }
 
-/// Returns a higher score for a smaller request, by the formula of Mesos (`MemorySubsystemProcess`) and Kubernetes
-/// ("burstable" pods). The bounds keep it between the scores of protected and best-effort processes.
+/// Computes a container's `oom_score_adj`: the less memory it requests, the sooner the OOM killer chooses it. The
+/// formula is that of Mesos (`MemorySubsystemProcess`) and Kubernetes ("burstable" pods). As in Kubernetes, the result
+/// stays within 2 to 999: above protected processes, and below the processes to kill first (1000).
 fn oom_score_adj(requested_bytes: u64, machine_bytes: u64) -> u32 {
     let part = requested_bytes.saturating_mul(1000) / machine_bytes.max(1);
     u32::try_from(1000_u64.saturating_sub(part)).unwrap_or(0).clamp(2, 999)

@@ -8,7 +8,8 @@ use mezzo_agent_container::ProcessSpec;
 /// Settings that the isolators request for the launch of one container.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The request to the launcher. The containerizer sets command, user, host name, environment and secrets after `prepare`.
+    /// Description of the process that the launcher will start. After the isolators' `prepare` step, the containerizer
+    /// fills in the command, user, host name, environment and secrets.
     pub process: ProcessSpec,
     /// The open cgroup file for a limit that would slow down the container's setup, such as the CPU quota. The launcher
     /// writes [`ProcessSpec::late_limit`] to this file just before the command starts. Only one isolator can set this

@@ -13,10 +13,10 @@ pub enum SystemCalls {
     /// The agent's default profile.
     #[default]
     Default,
-    /// No additional filter.
+    /// All system calls: the isolator installs no seccomp filter.
     All,
-    /// All system calls, except for creating user namespaces. In a user namespace, root could lift the limits of its own
-    /// cgroups.
+    /// All system calls, except for creating user namespaces. In a new user namespace, a root task could mount the
+    /// cgroup file system and raise its own resource limits.
     AllButUserNamespaces,
     /// The named profile.
     Profile(String),

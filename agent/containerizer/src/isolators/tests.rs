@@ -88,7 +88,8 @@ fn plans_only_assigned_gpus() {
     assert_eq!(none.environment, []);
     let one = plan("devices,gpus", &["GPU-2"]);
     let Devices::Only(devices) = &one.grant.devices else { panic!("unguarded") };
-    // Both grants of the device are merged. NVIDIA's control devices follow, if this machine has any.
+    // Both `allowed_devices` and the GPU isolator allow device 240:1, so it is listed once, with the combined access.
+    // NVIDIA's control devices follow in the list, if this machine has any.
     assert_eq!(devices[0], Device::character(240, 1, Access::ALL));
     assert_eq!(devices[1..], crate::gpus::control_devices());
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());

@@ -81,7 +81,8 @@ async fn check_runs_in_context_of_command() {
     f.finish().await;
 }
 
-/// Makes process 1 of the container execute `su`, which runs as root, and wait there for a password.
+/// Python attack that uses ptrace to make process 1 of the container execute `su`. Process 1 then runs as root while it
+/// waits for a password. A check that copied its user from process 1 would run as root too.
 #[cfg(target_arch = "x86_64")]
 const TURN_INIT_INTO_SU: &str = r#"
 import ctypes as C, os, struct
@@ -140,7 +141,8 @@ open('tried', 'w'); time.sleep(1000)
 #[tokio::test(flavor = "multi_thread")]
 async fn check_ignores_path_that_the_task_planted() {
     let mut f = Fixture::new().await;
-    // The task has to reach its sandbox by the absolute path.
+    // Let user `nobody` traverse the test's directory, because the planted `PATH` names the sandbox by its absolute
+    // path.
     let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     fs::set_permissions(f.home.path(), open).expect("mode");
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));

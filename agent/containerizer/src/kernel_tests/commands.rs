@@ -134,7 +134,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &first), it);
     f.containers.launch(first);
     f.started().await;
-    // The GPU is unavailable until its container is being destroyed.
+    // The only GPU cannot be assigned to "early", because "first" holds it and is not being destroyed yet.
     let early = with_gpu("early", "true");
     assert_eq!(assign(&f, &early), None);
     f.containers.launch(early);
@@ -148,7 +148,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &next), it);
     f.containers.launch(next);
     assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
-    // The next launch waits until the first container is destroyed.
+    // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed and forgotten.
     assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "first".into() });
     assert!(f.events.try_recv().is_err());
     f.containers.forget(&"first".into());
@@ -283,7 +283,8 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.finish().await;
 }
 
-/// Regression test: the agent waited for the lock of the task's output pipe before it killed the task.
+/// Regression test: a task can hold the kernel's lock on its stdout pipe by blocking in splice(2). The agent used to
+/// wait for that lock before it killed the task, so the kill hung.
 #[tokio::test(flavor = "multi_thread")]
 async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
     let mut f = Fixture::new().await;

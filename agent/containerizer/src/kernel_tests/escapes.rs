@@ -76,7 +76,7 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.containers.launch(spec);
     f.started().await;
     f.until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
-    // Existing volumes stay mounted across updates.
+    // The first update adds the volume. The second update has the same resources, and must leave the volume mounted.
     for grant in [1, 2] {
         f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), given.clone(), grant);
         let updated = ContainerEvent::Updated { container: "e1".into(), grant, result: Ok(()) };
@@ -92,7 +92,8 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.finish().await;
 }
 
-/// Root must not create user and cgroup namespaces: there it could mount its cgroups and raise their limits.
+/// Even a root task that asks for no seccomp filter must not create user and cgroup namespaces. In those namespaces it
+/// could mount its own cgroups and raise their limits.
 #[tokio::test(flavor = "multi_thread")]
 async fn root_cannot_lift_its_limits_without_a_filter() {
     let mut f = Fixture::new().await;
@@ -124,7 +125,8 @@ async fn dev_shm_is_private_and_removed_with_its_task() {
     f.finish().await;
 }
 
-/// A task could attack the host through a set-uid root program. The test runs such a program, which prints its user id.
+/// A set-uid root program must not make a task root, unless `allow_privilege_escalation` is set. The test runs a
+/// set-uid copy of `id` to see which user it runs as.
 #[tokio::test(flavor = "multi_thread")]
 async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {

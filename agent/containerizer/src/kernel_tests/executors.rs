@@ -36,7 +36,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let limits = |f: &Fixture| {
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);
         let memory = usage.expect("memory is counted");
-        // Newer kernels have no soft limit on cgroup v1.
+        // On cgroup v1, newer kernels ignore the soft memory limit and report it as unlimited. Return `None` in that
+        // case.
         let soft = (memory.soft_limit_bytes != u64::MAX).then_some(memory.soft_limit_bytes >> 20);
         (soft, memory.limit_bytes >> 20)
     };
@@ -75,7 +76,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     f.finish().await;
 }
 
-/// Regression test: an executor kept the limit of a finished task while that memory was offered again.
+/// Regression test: an executor kept using the memory of a finished task, although the master offered that memory to
+/// other tasks. The OOM killer must prefer such an executor.
 #[tokio::test(flavor = "multi_thread")]
 async fn raises_oom_score_of_executor_that_keeps_memory() {
     let mut f = Fixture::new().await;

@@ -11,7 +11,8 @@ use super::sample_isolator::PrivateTmp;
 use super::*;
 use crate::isolators::{BoxError, Demand, Isolator, Plan};
 
-/// Hangs or fails in `attach` if the container's id says so, and fails `recover` and `cleanup` on request.
+/// A test isolator. Its `attach` hangs for container ids that start with "hangs", and fails for the id "fails". Its
+/// `recover` and `cleanup` fail as many times as `fail_next` specifies.
 #[derive(Debug, Default)]
 struct Faulty {
     failures_left: AtomicU32,
@@ -120,7 +121,8 @@ async fn sample_isolator_gives_each_container_its_own_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
     let (mut f, faulty) = Fixture::with_faulty().await;
-    // Start more launches than may run at the same time.
+    // Start more hanging launches than `LAUNCHES_AT_ONCE`, to show that a launch that waits in an isolator does not
+    // count towards that limit.
     let ids = Vec::from_iter((0..12).map(|number| format!("hangs-{number}")));
     for id in &ids {
         f.containers.launch(spec(id, "echo ran"));

@@ -1,10 +1,10 @@
-//! Memory that a task passes to another task before it ends.
+//! Tests of shared memory that stays allocated after its task has ended, because the task passed it to another task.
 
 use super::*;
 use crate::cgroups::{Controller, Facts, Version};
 
-/// Python program that keeps other tasks' memfds alive. It never receives the descriptors from its socket, so they do
-/// not appear in `/proc/PID/fd`. It also keeps trying to lower its OOM score.
+/// Python program that keeps other tasks' memfds alive. The tasks send their memfds to its Unix socket, and it leaves
+/// them queued there, so they do not appear in `/proc/PID/fd`. It also keeps trying to lower its OOM score.
 const HOLDER: &str = "
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.bind(address); print('ready', flush=True)
 while True:
@@ -49,8 +49,8 @@ fn limit_machine(f: &Fixture, bytes: u64) {
     }
 }
 
-/// Regression test: a task kept the memfd of an ended task alive. That memory was offered to another principal, whose
-/// task the OOM killer then killed.
+/// Regression test: a task kept the memfd of an ended task alive. The master considered that memory free and gave it to
+/// a task of another principal. The machine ran out of memory, and the OOM killer killed that innocent task.
 #[tokio::test(flavor = "multi_thread")]
 async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut f = Fixture::new().await;

@@ -47,7 +47,8 @@ impl Isolator for PrivateTmp {
     }
 
     async fn attach(&self, container: &Container) -> Result<(), BoxError> {
-        // The directory is opened on the host, because the container may not see it.
+        // Open the directory before entering the container's mount namespace, because the directory may be hidden
+        // there.
         let mount = copy_mount(File::open(self.directory(container))?.as_fd())?;
         Ok(container.in_mount_namespace(|| attach_mount(mount.as_fd(), c"/var/tmp"))?)
     }

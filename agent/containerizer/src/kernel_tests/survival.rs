@@ -1,4 +1,4 @@
-//! Tests that containers, the agent and the launcher each survive the death of the other two.
+//! Tests that containers keep running when the agent or the launcher dies, and that the agent can recover them.
 
 use super::*;
 
@@ -47,7 +47,8 @@ async fn containers_outlive_the_agent() {
     f.finish().await;
 }
 
-/// Finds launcher processes in their cgroup, which may also contain the zygote.
+/// Returns the pids of the launcher processes. Filters by process name, because the launcher's cgroup may also contain
+/// the zygote, a helper process from which containers are forked.
 fn launcher_pids(root: &str) -> Vec<i32> {
     let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     let all = hierarchies().flat_map(|dir| pids_in(&dir.join(root).join("launcher")));
@@ -65,8 +66,8 @@ impl Fixture {
         let process = mezzo_agent_sys::PidFd::open(*launcher).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
         assert!(process.wait(Some(PATIENCE)).expect("wait"));
-        // Wait, because a request that is sent before the containerizer notices the kill would fail with an unknown
-        // outcome.
+        // Wait until the containerizer notices that the launcher is dead. Until then it would send requests over the
+        // dead connection, and they would fail.
         self.until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
         *launcher
     }
@@ -79,7 +80,8 @@ async fn containers_outlive_the_launcher() {
     f.started().await;
     let first = f.kill_launcher().await;
 
-    // A new launcher serves new containers. The old container's exit is detected by pidfd and exit file.
+    // The agent starts a new launcher for the container "new". That launcher does not know the container "old", so the
+    // agent detects the exit of "old" through a pidfd and reads the status from its exit status file.
     f.containers.launch(spec("new", "exit 5"));
     let mut endings = BTreeMap::new();
     f.started().await;
@@ -107,7 +109,8 @@ async fn new_agent_upgrades_the_running_launcher() {
     }
     let pids = launcher_pids(&f.root);
     let [pid] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
-    // Copy in a subprocess: a file that this process has open for writing cannot be executed.
+    // Make a modified copy of the launcher binary, and let a subprocess write it. If this process wrote the copy, a
+    // child that another test forks could inherit the open file, and executing the copy would fail with `ETXTBSY`.
     let next = f.home.path().join("mezzo-launcher");
     let mut shell = Command::new("sh");
     shell.args(["-c", "cp \"$1\" \"$2\" && printf later >>\"$2\"", "sh"]);
@@ -191,7 +194,7 @@ async fn a_launch_is_cancelled_while_it_fetches() {
     f.finish().await;
 }
 
-/// A child that is cleaned up even if the test fails.
+/// A child process that is killed and reaped on drop, so that a failed test does not leave it running.
 struct Reaped(Child);
 
 impl Drop for Reaped {

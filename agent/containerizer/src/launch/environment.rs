@@ -67,11 +67,16 @@ const SECRET_OVERHEAD_BYTES: usize = 256;
 
 /// Longest `NAME=value` that the kernel takes (`MAX_ARG_STRLEN`, less the zero byte at its end).
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
-/// Limit for the total size of variables and arguments, regardless of the stack limit.
+/// The kernel's cap on the total size of a program's environment and arguments. The kernel allows a quarter of the
+/// stack size limit, but never more than this cap.
 const ALL_BYTES_MAX: usize = 6 << 20;
 
-/// Builds the environment. In increasing precedence: defaults of the machine and the operator, the task's location and
-/// resources, the variables `added` by its image, isolators and Docker parameters, and the command's own variables.
+/// Builds a container's environment from these sources, of which later ones override earlier ones:
+///
+/// 1. built-in defaults such as `PATH`, and the operator's defaults;
+/// 2. variables that describe the task, such as its ids, sandbox and ports;
+/// 3. `added`: variables from the image, the isolators and Docker parameters;
+/// 4. the command's own variables.
 pub(super) fn environment(
     spec: &ContainerSpec,
     user: &User,
@@ -316,7 +321,7 @@ mod tests {
         assert!(!of(Vec::new(), &[]).expect("environment").contains_key("PORT"));
     }
 
-    /// Guards against a task with thousands of variables that refer to the same secret.
+    /// A task must not be able to exhaust the agent's memory with thousands of variables that refer to the same secret.
     #[test]
     fn stops_resolving_secrets_at_total_limit() {
         let secret = v1::Secret {

@@ -40,7 +40,7 @@ impl Default for ExecutorSettings {
 }
 
 impl ExecutorSettings {
-    /// Returns the variables of one executor, in addition to those that every container gets.
+    /// Returns the environment variables that an executor gets in addition to those of every container.
     pub(super) fn of(
         &self,
         executor: &v1::ExecutorInfo,

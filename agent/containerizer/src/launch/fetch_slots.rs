@@ -22,7 +22,8 @@ const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other
 /// principals.
 const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
-/// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
+/// Maximum number of download slots; each slot in use occupies a thread. The slots beyond `FRAMEWORK_SLOTS` are
+/// reserved for principals that have no slot yet.
 const SLOTS: usize = 128;
 
 /// Identifies a launch that has or awaits a download slot. A later launch has a higher number.
@@ -134,7 +135,7 @@ impl State {
     }
 }
 
-/// A queued or running launch. Dropping it releases the slot.
+/// A launch's claim on a download slot, either granted or still queued. Dropping it frees the slot or leaves the queue.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: FetchSlots,
@@ -286,7 +287,7 @@ mod tests {
         soon(FRAMEWORK_SLOTS, "third").await.expect("the first slot of a principal");
     }
 
-    /// Guards against a framework that takes all slots with downloads that never end.
+    /// A framework whose downloads never end must not take all download slots.
     #[tokio::test]
     async fn a_framework_with_slow_downloads_delays_only_itself() {
         let slots = FetchSlots::default();

@@ -31,7 +31,7 @@ pub(super) struct Sources<'a> {
     pub(super) shared: &'a Shared,
     pub(super) spec: &'a ContainerSpec,
     pub(super) request: &'a ContainerRequest,
-    /// The images of the volumes, in their order.
+    /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
     pub(super) images: &'a [Image],
     pub(super) persistent: &'a [PersistentVolume],
     pub(super) devices: &'a Devices,
@@ -97,8 +97,9 @@ impl Sources<'_> {
         FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups }
     }
 
-    /// Checks that the container's user can reach a path of the sandbox that lies in a persistent volume, because the
-    /// launcher opens that path as root. Returns the inode number that was checked, or 0 if no check is needed.
+    /// If `path` lies in a persistent volume, checks that the container's user may access it. The launcher mounts the
+    /// path as root, so the mount would otherwise bypass the permissions in the volume. Returns the inode number of the
+    /// checked file, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
         let Some((volume, rest)) =
             volume_at(self.persistent, path).filter(|_| !self.request.privileged)

@@ -1,4 +1,5 @@
-//! Second step of a launch: everything that needs no cgroup and no process.
+//! Second step of a launch: validates the task, creates its sandbox and fetches its URIs. The container has no cgroup
+//! and no process yet.
 
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
@@ -104,8 +105,8 @@ fn demand(
     request: &ContainerRequest,
     user: &User,
 ) -> Result<Demand, LaunchError> {
-    // Only a command task can set limits above its requested resources (`TaskInfo.limits`). An executor's container
-    // uses an empty map.
+    // Only a command task can have limits above its requested resources (`TaskInfo.limits`). For an executor's
+    // container `limits` is empty, so its limits equal its requests.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
     let demand = Demand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(shared.gpus().of(&spec.container_id)))
@@ -136,7 +137,8 @@ fn create_sandbox(
     Ok(sandbox)
 }
 
-/// Adds the container's view of the host, or its image, and its volumes to the plan.
+/// Adds the container's file systems to the plan: its volumes, and either its image or a restricted view of the host's
+/// file system.
 fn add_file_systems(
     shared: &Shared,
     spec: &ContainerSpec,

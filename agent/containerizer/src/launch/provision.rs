@@ -31,7 +31,7 @@ impl Provisioning {
         }))
     }
 
-    /// Waits for the work. Returns the user namespace, if the container has its own.
+    /// Waits for the background job. Returns the container's user namespace, if it has its own.
     pub(super) async fn finish(self) -> Result<Option<OwnedFd>, LaunchError> {
         match self.0 {
             Some(work) => work.await?,
@@ -54,7 +54,8 @@ fn provision(
     request.has_user_namespace().then(user_namespace).transpose()
 }
 
-/// Each container has its own user namespace, so that its capabilities give it no power over other containers.
+/// Creates a user namespace for one container. Containers do not share a user namespace, so that the capabilities of
+/// one container give it no power over another.
 fn user_namespace() -> Result<OwnedFd, LaunchError> {
     // Choose the user id that owns the namespace at random, so that the agent need not remember which ids are in use.
     // If two containers get the same owner, they merely share the kernel's per-user limits, such as the number of

@@ -78,8 +78,8 @@ fn generated(path: &str, hostname: Option<&str>, has_own_network: bool) -> Optio
             let known = of_host.as_deref().unwrap_or(LOOPBACK_HOSTS).trim_end();
             Some(format!("{known}\n127.0.0.1\t{hostname}\n"))
         }
-        // A container with its own network has only a loopback interface and can reach no name server, so the file is
-        // empty.
+        // The remaining file is `/etc/resolv.conf`. Leave it empty for a container with its own network, which has only
+        // a loopback interface and can reach no name server.
         _ => has_own_network.then(String::new),
     }
 }

@@ -38,8 +38,9 @@ pub(super) enum SecretFileError {
     },
 }
 
-/// Creates the links and returns the contents of all secret files. The container sees its sandbox at `visible_path`. Blocks
-/// briefly.
+/// Resolves the container's secret volumes and returns their contents. For each volume with a relative path, creates a
+/// symbolic link in the sandbox to the secret's file. `visible_path` is the sandbox's path as the container sees it.
+/// Blocks briefly.
 pub(super) fn place(
     spec: &ContainerSpec,
     request: &ContainerRequest,

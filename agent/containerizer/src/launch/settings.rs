@@ -38,7 +38,8 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Refuses a privileged container before its image is pulled.
+/// Rejects a privileged container unless the agent allows privileged containers. Called early in the launch, so that no
+/// image is pulled in vain.
 pub(super) fn check_privileged(
     request: &ContainerRequest,
     is_allowed: bool,
@@ -60,7 +61,8 @@ fn set_namespaces(
     if request.host_pid_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's PID namespace", NEEDS_PRIVILEGED));
     }
-    // Sharing the host's IPC namespace is restricted, because shared memory segments would outlive the task.
+    // Like the PID namespace, the host's IPC namespace needs permission: shared memory segments that the task creates
+    // there would outlive the task.
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }
@@ -107,7 +109,8 @@ fn set_capabilities(
     let set = wanted.effective.filter(|_| policy.is_root);
     let set = set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
     let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & set;
-    // In a user namespace, capabilities give no power over the host.
+    // Restrict the requested capabilities only for a task without an image. A task with an image normally runs in a
+    // user namespace, where capabilities give no power over the host.
     if request.image.is_none() {
         if set & !confinement.capabilities != 0 {
             let rule = "each of them must be in the agent's --bounding-capabilities";
@@ -118,7 +121,8 @@ fn set_capabilities(
             return Err(ContainerError::new(setting, NEEDS_PRIVILEGED));
         }
     }
-    // The launcher's zygote process has a fixed capability set, so it cannot fork a container that needs another set.
+    // To speed up launches, the launcher forks containers from a prepared process, the zygote. The zygote has the
+    // default capabilities, so do not use it for a container that needs other capabilities.
     process.use_zygote &= set == confinement.capabilities;
     confinement.capabilities = set;
     confinement.no_new_privileges =
@@ -127,9 +131,9 @@ fn set_capabilities(
     Ok(())
 }
 
-/// Validates a resource limit. Unless the agent allows privileged containers, a task may not exceed the agent's hard
-/// limit, because some limits permit real-time priorities or kernel memory. Locked memory is exempt, because the
-/// container's memory limit covers it.
+/// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the value must not exceed
+/// the agent's own hard limit: a higher value could give the task real-time priority or more kernel memory.
+/// `RLIMIT_MEMLOCK` is exempt, because locked memory counts towards the container's memory limit.
 fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, ContainerError> {
     let Rlimit { kind, soft, hard } = limit;
     let invalid =

@@ -1,4 +1,5 @@
-//! Last step of a launch: the cgroup, the isolators and the request to the launcher.
+//! Last steps of a launch: creates the container's cgroup, runs the isolators, and asks the launcher to start the
+//! process.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -55,8 +56,8 @@ pub(super) async fn isolate(
     spec: &ContainerSpec,
     Prepared { demand, mut plan, sandbox }: Prepared,
 ) -> Result<Isolated, LaunchError> {
-    // Detect the device control mechanism first. The detection may add the v1 devices hierarchy, in which the
-    // container's cgroup must be created too.
+    // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
+    // is chosen, the cgroup must also be created in the v1 devices hierarchy.
     shared.guard_of(&plan.grant.devices);
     let container = shared.containers.insert(Container {
         id: spec.container_id.clone(),
@@ -81,7 +82,8 @@ pub(super) async fn isolate(
         container: spec.container_id.clone(),
     };
     shared.accounts.admit(holder, &container.cgroup, &plan.grant).map_err(not_isolated)?;
-    // The pinned eBPF objects can be hidden only now, because `admit` has waited until the bpffs is mounted.
+    // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which waits until the
+    // bpffs is mounted: `hide_pins` does nothing for a directory that is not a bpffs.
     if let Some(confinement) = &mut plan.process.confinement {
         visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
     }

@@ -57,7 +57,8 @@ impl User {
         Self::find(name)?.for_task(master_user)
     }
 
-    /// Looks up the task's user, else the image's user, else the framework's user, in the image's own files.
+    /// Resolves the user of a container with an image, using the image's `/etc/passwd` and `/etc/group`. The user is
+    /// the one that the task names, else the image's default user, else the framework's user.
     pub(super) fn in_image(
         spec: &ContainerSpec,
         request: &ContainerRequest,
@@ -68,8 +69,8 @@ impl User {
         let mut user = match request.overrides.user.as_ref().or(of_command).or(of_image) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
-                // The framework's user is an account on the agent's host, which most images do not have. Use the host's
-                // ids then.
+                // The framework's user is an account on the agent's host, so most images do not know it. In that case,
+                // look up its uid and gids on the host.
                 Err(images::UserError::Unknown { .. }) => {
                     User { home: "/".to_owned(), ..User::find(&spec.user)? }
                 }

@@ -16,24 +16,27 @@ use crate::volumes::Visibility;
 
 /// Returns the files and directories that tasks must not read through the fetcher.
 pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
-    // List the directory of the sandboxes separately: it may be a disk of its own that is also mounted elsewhere.
+    // List the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
+    // mount point, and a path through that mount point would not pass through `work_dir`.
     let own =
         [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];
     let volumes = config.volume_roots.iter().map(|root| root.path().to_owned());
     own.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
 }
 
-/// Creates a top-level directory for sandboxes or volumes. If tasks are confined, only root may enter the directory.
-/// Confined tasks still reach their own files, through bind mounts.
+/// Creates a top-level directory for sandboxes or volumes. With the `confinement` isolator (`is_confined`), only root
+/// may enter the directory, and tasks reach their own files through bind mounts.
 ///
-/// Hiding the directory behind a mount is not enough. When a task ends, Linux 6.1 detaches the task's mounts. A
-/// directory descriptor that the task has passed to another task then leads to the real directory.
+/// Covering the directory with a mount inside each container would not be enough. A task can pass a directory
+/// descriptor to another task and exit. Linux 6.1 then detaches the first task's mounts, so the descriptor leads to the
+/// uncovered directory.
 pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, Permissions::from_mode(if is_confined { 0o700 } else { 0o755 }))
 }
 
-/// Protects the kernel's settings, and hides the agent's files and the sandboxes and volumes of other containers.
+/// Makes `/sys` read-only for the container. Hides the agent's files, and the sandboxes and volumes of other
+/// containers.
 pub(super) fn restrict(
     confinement: &mut Confinement,
     config: &ContainerizerConfig,
@@ -43,7 +46,8 @@ pub(super) fn restrict(
     let work_dir = &config.work_dir;
     let volumes = Visibility::new(work_dir, &config.volume_roots, resources)
         .map_err(LaunchError::at(LaunchStage::Sandbox))?;
-    // A process that can open a pinned eBPF map can change it, even on a read-only mount.
+    // Hide `/sys/fs/bpf`, although `/sys` is read-only: a process that can open a pinned eBPF map can change the map
+    // even on a read-only mount.
     let own = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
     confinement
         .hidden

@@ -64,7 +64,8 @@ async fn remove_cgroup(
         shared.isolators.cleanup(&container).await?;
     }
     if cgroup.remove().await.is_err() {
-        // A process that was still starting may have joined the cgroup since it was emptied.
+        // The removal can fail because a process that was still starting has joined the cgroup after the kill. Kill
+        // again, and retry.
         retry(|| cgroup.destroy()).await?;
     }
     mezzo_fault_points::hit!("agent.destroy.removed");

@@ -85,7 +85,8 @@ impl ContainerTask {
                     "could not kill the processes in a container's cgroup"
                 );
             }
-            // Also kill the first process directly, because it may not have joined the cgroup yet.
+            // Killing the cgroup is not enough, because the container's first process may not have joined the cgroup
+            // yet. Kill that process directly too.
             match self.state {
                 State::Running(process) => self.signal(process, SIGKILL),
                 _ => self.kill_through_launcher().await,

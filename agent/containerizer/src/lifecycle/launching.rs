@@ -100,9 +100,11 @@ impl ContainerTask {
             .await;
     }
 
-    /// Finds out whether the command started, after the launcher or its zygote died during the launch. The launch
-    /// counts as failed if the cgroup has no `mezzo-init` and the exit file has no status. If a process was still
-    /// starting, it is killed when the failed container is destroyed.
+    /// Finds out whether the command started, after the launcher or its zygote (the template process that containers
+    /// are forked from) died during the launch.
+    ///
+    /// The launch counts as failed if the cgroup has no `mezzo-init` process and no exit status was recorded. A process
+    /// that was still starting is killed later, when the failed container is destroyed.
     pub(super) async fn find_launch_outcome(&mut self) {
         if let Some(process) = self.container().and_then(|found| Process::first_of(&found.cgroup)) {
             self.started(process).await;

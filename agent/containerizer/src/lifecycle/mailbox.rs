@@ -113,7 +113,8 @@ impl Mailboxes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Passes on an event of the launcher. Runs on the client's reading thread.
+    /// Forwards an event of the launcher to the mailbox of the affected container. Runs on the thread that reads from
+    /// the connection to the launcher.
     pub(crate) fn deliver(&self, event: Event) {
         match event {
             Event::Started { container, pid, start_time_ticks } => {

@@ -37,14 +37,16 @@ impl OutputSaver {
                 let _ = report_saved.send(output.flush_to_logs());
             }
         })?;
-        // After a timeout, the output that is left in the pipes may be lost.
+        // If the thread does not open the pipes in time, let the kill proceed anyway. The output that is left in the
+        // pipes may then be lost.
         let _ = tokio::time::timeout(OPEN_TIMEOUT, opened).await;
         Ok(OutputSaver { exited, saved })
     }
 
     /// Writes the remaining output to the log files. Call it after the container's processes have exited.
     ///
-    /// Waits for the thread without a time limit, so that there are never more such threads than containers.
+    /// Waits without a time limit until the saver's thread has finished. The thread thus never outlives its container,
+    /// so blocked threads cannot pile up.
     pub(super) async fn finish(self) -> io::Result<()> {
         // The thread has already ended if it found no pipes to open.
         let _ = self.exited.send(());

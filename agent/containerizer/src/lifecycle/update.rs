@@ -80,7 +80,8 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
         .map_err(|e| chain(&e))
 }
 
-/// Mounts the volumes of a new task in its executor's container, from which they were hidden at launch.
+/// Mounts the persistent volumes of a new task into the running container of its executor. The container cannot see
+/// them yet, because its launch hid all volumes that it did not have then.
 fn show_volumes(
     shared: &Shared,
     process: Option<Process>,

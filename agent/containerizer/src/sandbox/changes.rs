@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 /// An inotify instance that the runtime waits on.
 pub(super) struct Notices {
     inotify: Inotify,
-    /// A duplicate of the inotify descriptor.
+    /// A duplicate of the inotify descriptor, registered with tokio to wait until events can be read.
     ready: AsyncFd<OwnedFd>,
 }
 
@@ -35,7 +35,8 @@ impl Notices {
     }
 
     pub(super) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
-        // Watch through the descriptor, because the task may have replaced the file.
+        // inotify needs a path. Use the `/proc` path of the open descriptor, because the task may have put another file
+        // at the original path.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         Ok(self.inotify.add_watch(path.as_str(), flags)?)
     }
@@ -152,7 +153,8 @@ impl Following {
             None => false,
         };
         if !notified {
-            // This should not happen, because the sender outlives this subscription.
+            // The channel is closed, so no notification can arrive: wait forever. This should not happen, because the
+            // sender outlives this subscription.
             std::future::pending::<()>().await;
         }
     }

@@ -27,12 +27,13 @@ use super::retention::{Collection, Retention};
 use super::{SandboxId, sandbox_path};
 use crate::host::clock::Clock;
 
-/// Maximum number of concurrent removals: a huge tree must not block the queue, but tasks need the disk too.
+/// Maximum number of concurrent sandbox removals. It is above 1 so that one huge sandbox does not delay all other
+/// removals, and small to leave disk bandwidth to tasks.
 const REMOVALS_AT_ONCE: usize = 2;
 /// Subdirectory of the work directory that holds the sandboxes. It may be a separate file system.
 pub(crate) const SANDBOXES: &str = "slaves";
-/// Subdirectory of the work directory to which sandboxes are moved for deletion. If the sandboxes are on a separate
-/// file system, [`REMOVING_OF_OWN`] on that file system is used instead.
+/// Subdirectory of the work directory to which sandboxes are moved for deletion. A rename cannot cross file systems. So
+/// if the sandboxes are on a separate file system, they are moved to [`REMOVING_OF_OWN`] on that file system instead.
 pub(crate) const REMOVING: &str = "removing";
 const REMOVING_OF_OWN: &str = ".removing";
 
@@ -571,7 +572,8 @@ mod tests {
         // The run `new` ends before the restart, and the agent records the end time.
         fixture.collector.begin(&new.container, Some(new.clone()));
         fixture.collector.ended(&new.container);
-        // Choose a delay that gives an allowed age of half an hour, however full the test's disk is.
+        // The allowed age of a sandbox is the retention delay times a factor that depends on disk usage. Measure that
+        // factor, and choose the delay so that the allowed age is half an hour.
         let fixed = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
         let half_an_hour = Duration::from_secs_f64(1800.0 / fixed);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });

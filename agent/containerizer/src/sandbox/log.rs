@@ -4,11 +4,12 @@
 //! rotated file, called a *piece* (`stdout.1` is the newest). It then removes them from the head of the file with a
 //! call that is atomic with respect to writers. No byte is lost or duplicated, and the task keeps running.
 //!
-//! Where the file system can collapse a range (ext4, XFS), the head disappears. Where it can only punch
-//! holes (btrfs, tmpfs), the space is given back and the file's offsets go on growing: the head is a hole.
+//! The *head* is the start of the output file. On ext4 and XFS, rotation cuts it out (collapses the range), so the file
+//! gets shorter. On btrfs and tmpfs, rotation can only punch a hole there: the disk space is freed, but the file keeps
+//! its length.
 //!
-//! Holes of the file are not copied but become holes of the piece: a task can make a file of terabytes that takes no
-//! space.
+//! Holes in the output file stay holes in the piece. Otherwise a task could fill the disk by making its output a sparse
+//! file of terabytes.
 //!
 //! A *position* counts bytes from the task's first write, regardless of rotation. Each piece has an extended attribute,
 //! writable only by root, with its start position and the number of bytes collapsed before it.
@@ -39,13 +40,13 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_beneath;
 
-/// Maximum number of rotated files per output file. Higher suffixes are not searched.
+/// Maximum number of rotated files per output file. The agent ignores files with a higher suffix, such as `stdout.101`.
 pub const PIECES_MAX: u32 = 100;
 /// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole output. Only root
 /// can change the attribute, so tasks cannot forge it.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
-/// Number of locks that all output files share; a file's inode number selects its lock. Readers wait only during the
-/// final step of a rotation.
+/// Size of the pool of locks that keep readers out of an output file during the final step of its rotation. All output
+/// files share the pool; a file's inode number selects its lock.
 const LOCKS: usize = 64;
 
 /// Rotation limits for an output file.
@@ -62,7 +63,7 @@ pub struct LogLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
     pub(crate) collapse: bool,
-    /// Required alignment of ranges, in bytes.
+    /// Alignment in bytes that the file system requires for a range that is removed from a file.
     pub(crate) align: u64,
 }
 
@@ -264,7 +265,8 @@ impl Log {
         Ok(())
     }
 
-    /// Returns whether the file exceeds its size limit. Errors are left for the rotation to report.
+    /// Returns whether the file exceeds its size limit. Reports no I/O errors: if the file is long enough but its
+    /// unrotated part cannot be measured, returns `true`, so that the rotation runs and reports the error.
     pub fn is_over(&self, limits: LogLimits) -> bool {
         // Check the file's length first, because that is cheap. The data that has not been rotated yet cannot be longer
         // than the file.
@@ -298,8 +300,8 @@ impl Log {
             return Ok(false);
         }
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
-        // If the size limit falls inside a hole of a sparse file, extend the range to rotate to the end of the hole.
-        // The hole takes no disk space.
+        // Find the end of the range to rotate. It normally ends at the size limit. If that offset is inside a hole of a
+        // sparse file, include the whole hole, because a hole takes no disk space.
         let most = first_data(&self.file, limit)?.max(limit);
         // Leave at least one byte in the output file. Otherwise the hole that rotation punches at the start of the file
         // could not be distinguished from the end of the file.
@@ -548,7 +550,7 @@ pub fn first_data(file: &File, offset: u64) -> io::Result<u64> {
     seek(file, offset, Whence::SeekData)
 }
 
-/// Returns the offset of the first hole at or after `offset`; every file ends in one.
+/// Returns the offset of the first hole at or after `offset`. The end of the file counts as a hole.
 fn first_hole(file: &File, offset: u64) -> io::Result<u64> {
     seek(file, offset, Whence::SeekHole)
 }

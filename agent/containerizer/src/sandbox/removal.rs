@@ -51,8 +51,9 @@ pub(crate) fn remove_tree(
     let root = openat(&parent, name, flags, Mode::empty()).map_err(failed)?;
     let mut removal = Removal { root: &root, stop, moved: 0, failed: None };
     removal.contents(&root, &path, 0)?;
-    // Remove the moved directories by name. Listing the root again can be slow even if it is almost empty, because ext4
-    // never shrinks a directory.
+    // Directories that were nested too deeply have been moved to the tree's root under numbered names. Remove them by
+    // those names instead of listing the root again. A listing can be slow even if the root is almost empty now,
+    // because ext4 never shrinks a directory.
     let mut next = 0;
     while next < removal.moved {
         removal.entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
@@ -165,7 +166,8 @@ impl Removal<'_> {
     }
 }
 
-/// Returns the name that a deeply nested directory gets in the root of the tree.
+/// Returns the new name of a directory that is nested too deeply to be removed recursively, and is therefore moved to
+/// the root of the tree.
 fn moved_name(number: u64) -> String {
     format!(".deep.{number}")
 }
@@ -296,7 +298,8 @@ mod tests {
         fs::write(fixture.path("elsewhere/data"), "precious").expect("writes");
         fs::write(fixture.path("tree/a/file"), "").expect("writes");
         let at = fixture.path("tree/a/mounted");
-        // A bind mount from the same file system, which the device number does not reveal.
+        // Bind-mount a directory of the same file system into the tree. The removal must detect this mount point,
+        // although it has the same device number as its parent.
         let nothing = None::<&str>;
         mount(Some(&fixture.path("elsewhere")), &at, nothing, MsFlags::MS_BIND, nothing)
             .expect("root");
@@ -333,7 +336,8 @@ mod tests {
         let events = std::iter::from_fn(|| inotify.read_events().ok()).flatten();
         let opened = events
             .filter(|event| event.mask.contains(AddWatchFlags::IN_OPEN) && event.name.is_none());
-        // The root is opened once to get a descriptor, and once to list it.
+        // The removal may open the tree's root directory only twice: once to get a descriptor, and once to list its
+        // entries.
         assert!(opened.count() <= 2);
     }
 }

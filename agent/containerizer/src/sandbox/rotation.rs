@@ -21,7 +21,7 @@ use tokio::task::AbortHandle;
 use super::changes::Notices;
 use super::log::{Log, LogLimits, LogLocks, Method};
 
-/// Delay from a write to the size check.
+/// Delay between a write to an output file and the check whether the file needs rotation.
 const CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent rotations, to leave disk bandwidth to tasks.
 const ROTATIONS_AT_ONCE: usize = 2;
@@ -261,7 +261,8 @@ impl Rotator {
             let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
                 Ok(log) => log,
                 Err(error) => {
-                    // The task removed or replaced the file, so there is no name left to watch.
+                    // The task has probably removed or replaced its output file. The original file can then no longer
+                    // be opened by its path, so it gets no new inotify watch.
                     watched.warn_once(
                         &error,
                         "could not open a task's log file; the file is no longer rotated",

@@ -17,7 +17,8 @@ use profile::Profile;
 
 /// Default profile of tasks.
 const TASKS: &str = include_str!("tasks.json");
-/// Profile of root tasks that ask to run without a filter.
+/// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
+/// namespaces.
 const ROOT: &str = include_str!("root.json");
 /// Profile of the agent, inherited by all its children.
 const AGENT: &str = include_str!("agent.json");
@@ -73,7 +74,8 @@ impl Filter {
         Ok(Filter { is_usual: true, ..Filter::new(TASKS, capabilities)? })
     }
 
-    /// Compiles the filter for root tasks that ask to run without a filter.
+    /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter only blocks the
+    /// creation of user namespaces, in which the task could lift its own cgroup limits.
     pub fn of_root(capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::new(ROOT, capabilities)
     }
@@ -87,8 +89,8 @@ impl Filter {
         &self.program
     }
 
-    /// Returns whether this is the default task filter, the only filter known to allow all of the launcher's setup
-    /// calls.
+    /// Returns whether this is the built-in default filter for tasks. Only this filter is known to allow every system
+    /// call that the launcher needs to set up a container, so only this filter may be installed before that setup.
     pub fn is_usual(&self) -> bool {
         self.is_usual
     }

@@ -23,7 +23,7 @@ struct Entry {
     maps_ids: bool,
 }
 
-/// A path of the host that a task may mount.
+/// A path of the host that has passed the checks for being mounted into a task's container.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct HostPath {
     /// The path without symbolic links.
@@ -31,7 +31,8 @@ pub(crate) struct HostPath {
     /// Mount with an id mapping, so that files have the same owners in the container as on the host. Root in the
     /// container then has root's access to these files.
     pub(crate) maps_ids: bool,
-    /// Inode number of the file or directory that was checked.
+    /// Inode number that `path` had when the agent checked it. The mount requires the same inode, so a task cannot swap
+    /// the path after the check.
     pub(crate) inode: u64,
 }
 
@@ -107,8 +108,9 @@ impl AllowedHostPaths {
 }
 
 impl Entry {
-    /// Returns the inode number of `path`, which is at or below `top`. Opens `top` as root. Resolves the rest of the
-    /// path with the permissions that `user` would have if `top` were mounted into the container.
+    /// Returns the inode number of `path`, which is at or below the allowed host path `top`. Opens `top` with root's
+    /// permissions. Resolves the rest of the path with the permissions that `user` would have if `top` were mounted
+    /// into the container.
     fn look_up(
         &self,
         top: &Path,

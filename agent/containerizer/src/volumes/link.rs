@@ -1,7 +1,8 @@
-//! A task's volumes in its sandbox: symbolic links, as Mesos makes them without `filesystem/linux`.
+//! Makes a task's persistent volumes appear in its sandbox as symbolic links, as Mesos does without the
+//! `filesystem/linux` isolator.
 //!
-//! The links are created before the task's files are in the sandbox, and existing links are never followed. The task's
-//! user becomes the volume's owner; a shared volume keeps the user of its first task.
+//! The links are created before the task's files are placed in the sandbox. Links that already exist in the sandbox are
+//! never followed. The task's user becomes the volume's owner; a shared volume keeps the user of its first task.
 
 use std::fs::File;
 use std::io;
@@ -53,10 +54,11 @@ pub(crate) struct PersistentVolume {
 }
 
 impl PersistentVolume {
-    /// Returns the inode number of the relative `path` in the volume, if `user` may search the directories above it.
-    /// Follows no symbolic links. Blocks briefly.
+    /// Returns the inode number of the relative `path` in the volume. Fails unless `user` has search permission for the
+    /// directories on that path. Follows no symbolic links. Blocks briefly.
     ///
-    /// A container with a user namespace can choose any of its users, so it may search every directory that they own.
+    /// A container with a user namespace can switch to any user id that is mapped into it. The permission check is
+    /// therefore skipped for the leading directories that belong to such a user id.
     pub(crate) fn look_up(
         &self,
         path: &Path,
@@ -120,8 +122,8 @@ pub(crate) fn link(
 pub(super) fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
-    // Keep the owner if the task runs as root, which has access anyway, or if another user already owns the shared
-    // volume.
+    // Do not change the volume's owner if the task runs as root, because root has access anyway. Also do not change it
+    // if the volume is shared and already belongs to a non-root user.
     let taken = shared && directory.metadata()?.uid() != 0;
     if owner.uid == 0 || taken {
         return Ok(());
@@ -216,7 +218,8 @@ mod tests {
         }
     }
 
-    /// Regression test: a task mounted a subdirectory of a shared volume that its user could not enter.
+    /// Regression test: a task could mount a subdirectory of a shared volume, although the task's user had no
+    /// permission to enter the volume.
     #[test]
     fn path_in_a_volume_needs_permission_to_search_the_directories_above_it() {
         let rig = Rig::new();

@@ -38,10 +38,11 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
     })
 }
 
-/// Creates the mount point `path` below `root`. In the container, `root` is hidden by a read-only mount, so this
-/// function creates the directories through a writable copy of that mount.
+/// Creates the mount point `path` below `root`, a directory that holds volumes. In the container, a read-only file
+/// system is mounted over `root` to hide its contents. This function therefore creates the directories through a
+/// writable copy of that mount.
 ///
-/// The container's other hidden directories are covered by the same file system, so the new, empty directories may
+/// The same file system is mounted over the container's other hidden directories, so the new, empty directories may
 /// appear there too.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let way = path.strip_prefix(root).map_err(io::Error::other)?;

@@ -46,7 +46,7 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Returns the disk's directory `volumes`, which belongs to the agent.
+    /// Returns the `volumes` directory on this disk, in which the agent creates the disk's persistent volumes.
     pub(crate) fn volumes_directory(&self) -> PathBuf {
         if self.is_whole_disk { self.path.join("volumes") } else { self.path.clone() }
     }

@@ -13,11 +13,11 @@ pub(crate) struct Health {
     failures: u32,
     /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
-    /// Monotonic end of the grace period, if the check has a grace period.
+    /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace period.
     grace_over_ns: Option<u64>,
 }
 
-/// The action that follows a result.
+/// The action to take after a health check has returned a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Nothing,
@@ -30,7 +30,8 @@ pub(super) enum Verdict {
 }
 
 impl Health {
-    /// Creates the state; `reported` is the health in the task's latest status.
+    /// Creates the health state of a task. After an agent restart, `reported` is the health in the task's latest status
+    /// update, and `failures` is the number of consecutive failures so far.
     pub(super) fn new(
         started: Started,
         check: &v1::HealthCheck,

@@ -1,4 +1,4 @@
-//! Containers that wait for their images.
+//! Handles the progress and the completion of a container's image pull.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
@@ -21,7 +21,8 @@ impl Core {
         }
     }
 
-    /// Remembers the image for the statuses of the container's tasks. It is checkpointed when the container starts.
+    /// Handles the end of an image pull. Stores the resolved image, which the status updates of the container's tasks
+    /// report. The image is checkpointed later, when the container starts.
     pub(super) fn container_pulled(
         &mut self,
         now: Now,

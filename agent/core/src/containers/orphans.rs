@@ -1,4 +1,4 @@
-//! [`Orphans`]: containers that recovery found on the host without a valid record.
+//! [`Orphans`]: containers that the restarted agent found on the host, but that have no valid checkpoint record.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use mezzo_types::ContainerId;
 use crate::effect::{Change, Effect};
 use crate::output::Output;
 
-/// The orphans that are still being destroyed.
+/// The orphans (containers without a valid checkpoint record) that are still being destroyed.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans(BTreeSet<ContainerId>);
 

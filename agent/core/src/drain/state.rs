@@ -18,7 +18,8 @@ pub(crate) struct DrainState {
 #[derive(Clone, Copy, Debug)]
 struct ActiveDrain {
     config: v1::DrainConfig,
-    /// Time at which the drain was first requested, or recovered.
+    /// Time at which the drain was first requested. After an agent restart, the time at which the drain was restored
+    /// from the checkpoint.
     since_unix_ns: i64,
 }
 
@@ -51,7 +52,7 @@ impl DrainState {
         output.view(ViewChange::Drain(Some((config, since_unix_ns))));
     }
 
-    /// Returns the agent to service. Kills in progress continue.
+    /// Cancels the drain, so that the agent accepts tasks again. Tasks that are already being killed are still killed.
     pub(crate) fn stop(&mut self, output: &mut Output) {
         if self.active.take().is_some() {
             output.persist_synced(vec![Change::PutDrain(None)]);

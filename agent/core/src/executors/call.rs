@@ -50,7 +50,8 @@ impl ExecutorRefusal {
 }
 
 impl Core {
-    /// Answers a call. The order of the checks and their messages follow Mesos 1.11, `src/slave/http.cpp`.
+    /// Handles a call of the executor API. The validation steps run in the same order and give the same error messages
+    /// as in Mesos 1.11, `src/slave/http.cpp`.
     pub(crate) fn executor_call(
         &mut self,
         now: Now,
@@ -156,7 +157,8 @@ impl Core {
             return;
         }
         self.statistics.messages_valid += 1;
-        // A slice would keep the whole received message in memory.
+        // Copy the data. `message.data` shares the buffer of the whole received message, and would keep that buffer in
+        // memory.
         let data = Bytes::copy_from_slice(&message.data);
         self.send_event(&key, event::Type::Message, |event| {
             event.message = Some(event::Message { data })

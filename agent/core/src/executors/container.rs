@@ -41,7 +41,9 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Checkpoints the container's resources and resizes it. The record can be large, so it is written once per resize.
+    /// Starts the pending resize of an executor's container, if any: checkpoints the new resources, then requests the
+    /// resize. The container's record can be large, so it is written once per resize instead of once per added or
+    /// removed task.
     fn run_pending_resize(&mut self, key: &ExecutorKey) {
         let Some(grant) = self.executors.update(key, Executor::begin_resize).flatten() else {
             return;

@@ -38,7 +38,7 @@ pub enum ExecutorPhase {
 
 #[derive(Debug)]
 pub(crate) struct Executor {
-    /// The description, with `framework_id` and without secrets.
+    /// The `ExecutorInfo`, with `framework_id` filled in and secrets removed.
     info: Arc<v1::ExecutorInfo>,
     info_bytes: usize,
     /// Allocation role of the executor and its tasks; empty if the master sent no role.
@@ -46,13 +46,14 @@ pub(crate) struct Executor {
     container: ContainerId,
     phase: ExecutorPhase,
     stream: Option<ExecutorStreamId>,
-    /// Monotonic deadline for subscribing or for exiting.
+    /// Time on the monotonic clock by which the executor must subscribe or, if it is shutting down, exit.
     due_ns: Option<u64>,
     /// The container's images are being pulled, so the registration timeout is suspended.
     pulling: bool,
     /// The live tasks with their resources, including the queued tasks.
     tasks: BTreeMap<TaskId, Resources>,
-    /// Sum of the resources of the executor and its tasks. Adding them up for each launch would take quadratic time.
+    /// Running total of the resources of the executor and its tasks. Recomputing the sum at each task launch would take
+    /// time quadratic in the number of tasks.
     resources: Resources,
     queue: Queue,
     /// True once the agent has sent at least one task to the executor.
@@ -85,8 +86,9 @@ impl Executor {
         }
     }
 
-    /// Creates an executor with the tasks in `first` queued. Its container is launched with their resources, so they
-    /// need not wait for a resize. The caller must still add each task with [`Self::adopt`].
+    /// Creates an executor and queues its initial tasks, `first`. The container is launched with the resources of these
+    /// tasks, so the tasks need not wait for a resize of the container. The caller must still add each task with
+    /// [`Self::adopt`].
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
@@ -96,7 +98,8 @@ impl Executor {
         Executor { queue: Queue::with_first(first), ..Self::new(info, role, container) }
     }
 
-    /// Restores an executor without its tasks. Returns `None` if the record has no description.
+    /// Restores an executor from its checkpoint record, without its tasks. Returns `None` if the record has no
+    /// `ExecutorInfo`.
     pub(super) fn from_record(record: ExecutorRecord) -> Option<Self> {
         let phase = match record.phase() {
             executor_record::Phase::Registering => ExecutorPhase::Registering,
@@ -151,7 +154,7 @@ impl Executor {
         &self.info
     }
 
-    /// Returns the memory that the executor uses.
+    /// Returns the number of bytes that the `ExecutorInfo` occupies in the agent's memory.
     pub(crate) fn bytes(&self) -> usize {
         self.info_bytes
     }
@@ -177,13 +180,13 @@ impl Executor {
         self.phase == ExecutorPhase::Subscribed && self.stream.is_some()
     }
 
-    /// Returns whether all of the executor's tasks ended before any was delivered. Such an executor might wait forever
-    /// for a task.
+    /// Returns whether all of the executor's tasks ended before any was delivered to it. The agent shuts such an
+    /// executor down, because the executor might otherwise wait forever for its first task.
     pub(super) fn is_unneeded(&self) -> bool {
         !self.used && self.tasks.is_empty()
     }
 
-    /// Replaces the event stream.
+    /// Makes `stream` the executor's event stream, and closes the previous stream, if any.
     pub(super) fn connect(&mut self, stream: ExecutorStreamId, output: &mut Output) {
         self.close_stream("the executor subscribed again", output);
         self.stream = Some(stream);

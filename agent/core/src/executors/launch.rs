@@ -30,7 +30,7 @@ pub(crate) struct ExecutorLaunch {
     /// True if the master expects this launch to start a new executor. The master then already counts that executor's
     /// resources as used.
     pub(crate) launch_executor: bool,
-    /// Allocation role of all resources.
+    /// The role to which the resources of this launch are allocated.
     pub(crate) role: String,
 }
 
@@ -159,9 +159,9 @@ impl Core {
         tasks: Vec<(TaskKey, Task)>,
     ) {
         let mut info = launch.executor;
-        // As in Mesos, frameworks may omit their own id.
+        // Fill in the framework id, because a framework may omit it from the `ExecutorInfo`, as in Mesos.
         info.framework_id = Some((&key.0).into());
-        // A slice would keep the whole received message in memory.
+        // Copy `data`. It shares the buffer of the received message, and would keep that whole buffer in memory.
         info.data = info.data.map(|data| Bytes::copy_from_slice(&data));
         let redacted = info.without_secrets();
         let original = Arc::new(info);
@@ -248,9 +248,10 @@ impl Core {
         if !launch.launch_executor {
             return;
         }
-        // The master counts the new executor's resources as used until it is told that the executor exited, so report
-        // an exit. If an executor with the same id is running, shut it down as Mesos does, because the master cannot
-        // tell the two apart.
+        // The master expected this launch to start an executor, and counts that executor's resources as used until the
+        // agent reports its exit. So report an exit now. If an executor with the same id is already running, the master
+        // would take the report to mean that executor. In that case shut it down instead, as Mesos does; its exit is
+        // then reported.
         if self.executors.contains(key) {
             self.shut_down_executor(now, key);
         } else {

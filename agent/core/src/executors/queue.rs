@@ -16,7 +16,7 @@ pub(crate) struct Batch {
 /// container's initial size.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Batches in the order of their arrival, each with the resize that adds its resources.
+    /// Batches in the order of their arrival. Each has the number of the container resize that it must wait for.
     batches: VecDeque<(Batch, u64)>,
     requested: u64,
     confirmed: u64,

@@ -23,7 +23,8 @@ impl Core {
         self.executors.update(key, |executor| executor.connect(stream, &mut self.output));
         let Some(executor) = self.executors.get(key) else { return };
         if executor.is_terminating() || self.departure.has_begun() {
-            // The executor is terminating or the agent is leaving: send SHUTDOWN without restarting the grace period.
+            // The executor is terminating, or the agent is leaving the cluster. Answer SUBSCRIBE with SHUTDOWN, but do
+            // not restart the executor's shutdown grace period.
             return self.send_event(key, event::Type::Shutdown, |_| {});
         }
         if executor.must_subscribe() {

@@ -15,9 +15,9 @@ use crate::core::Core;
 use crate::tasks::{KillCause, Task, TaskKey};
 use crate::updates::limit_nesting;
 
-/// Maximum number of updates that the agent acknowledges for one SUBSCRIBE. Each update can cost an event and a task
-/// record, which are a thousand times larger than the update. The acknowledgements must also fit into the executor's
-/// event queue.
+/// Maximum number of resent status updates that the agent acknowledges for one SUBSCRIBE call of an executor. A small
+/// update can cause an ACKNOWLEDGED event and a rewrite of the task's checkpoint record, which can be a thousand times
+/// larger. The limit also keeps these events from overflowing the executor's event queue.
 pub const REPLAYED_UPDATES_MAX: usize = 1000;
 
 impl Core {
@@ -25,8 +25,9 @@ impl Core {
     /// updates of tasks that have ended, are unknown or belong to a removed framework.
     ///
     /// # Errors
-    /// The framework's backlog is full, so the executor must keep the update. A terminal update is always accepted,
-    /// because the framework has no other way to learn how the task ended.
+    /// Fails if the framework has reached its memory limit for unacknowledged updates; the executor must then resend
+    /// the update later. A terminal update is always accepted, because the framework has no other way to learn how the
+    /// task ended.
     pub(super) fn executor_update(
         &mut self,
         now: Now,
@@ -134,7 +135,7 @@ impl Core {
                     self.acknowledge_to_executor(key, &id, uuid);
                     acknowledged += 1;
                 }
-                // Skip an invalid update instead of refusing the whole SUBSCRIBE call, as Mesos does.
+                // Skip an invalid update, so that it does not make the whole SUBSCRIBE call fail.
                 _ if super::validation::update(&update.status, &key.1).is_err() => {
                     self.statistics.updates_invalid += 1;
                 }

@@ -29,7 +29,7 @@ pub fn validate_call(call: &Call) -> Result<(), String> {
     }
 }
 
-/// Checks a status of an executor.
+/// Validates a status update that an executor sent.
 pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(), String> {
     let Some(uuid) = status.uuid.as_deref() else {
         return Err("Expecting 'uuid' to be present".to_owned());
@@ -45,14 +45,14 @@ pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(
             named.value
         ));
     }
-    // An unset source means SOURCE_MASTER.
+    // A missing source is rejected too, because its protobuf default is SOURCE_MASTER.
     if status.source != Some(Source::Executor as i32) {
         return Err(format!(
             "Received Call from executor {executor} with invalid source, expecting 'SOURCE_EXECUTOR'"
         ));
     }
-    // Mesos refuses only TASK_STAGING. Mezzo refuses two more states, in which the operator API would not count the
-    // resources of a task that is still running.
+    // Mesos refuses only TASK_STAGING from an executor. Mezzo also refuses TASK_UNREACHABLE and TASK_UNKNOWN. The
+    // operator API does not count the resources of tasks in these states, so an executor could hide a running task.
     let state = status.state();
     if matches!(state, TaskState::TaskStaging | TaskState::TaskUnreachable | TaskState::TaskUnknown)
     {

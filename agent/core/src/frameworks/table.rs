@@ -20,8 +20,9 @@ use crate::tasks::Tasks;
 const ALL_BYTES_MAX: usize = 192 << 20;
 /// Memory limit for the tasks and executors of a single framework.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
-/// Maximum number of tasks and executors, including ended tasks with unacknowledged updates. The limit bounds the size
-/// of a registration, and the number of updates that are resent after it.
+/// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged updates. The limit
+/// bounds the size of the `Register` message, and the number of status updates that the agent resends after
+/// registering.
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
@@ -148,9 +149,9 @@ impl Frameworks {
         ))
     }
 
-    /// Checks that a framework may add `count` tasks and executors to the agent, which holds at most `MEMBERS_MAX`. The
-    /// principal's total, including the new ones, must not exceed the number of currently free slots. One principal can
-    /// therefore take only about half of the slots, and other principals can still launch tasks.
+    /// Checks that a framework may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
+    /// executor takes one. A principal may not end up with more slots than are free before the launch. One principal
+    /// can therefore take only about half of the slots, which leaves room for other principals.
     pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {

@@ -20,8 +20,8 @@ pub enum RecoverError {
         field: String,
         was: String,
         is: String,
-        /// Text that the error message inserts before its last suggested fix: either "or ", or one more suggestion
-        /// followed by ", or ".
+        /// The words before the last suggested fix in the error message. Normally just "or ". If there is a further way
+        /// to fix the error, the text describes it and ends with ", or ".
         or: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
@@ -195,8 +195,8 @@ mod tests {
         }
     }
 
-    /// Returns the name of the changed field that the `Equal` policy rejects, and the same for `Additive`. `None` means
-    /// that the policy accepts the change.
+    /// Checks the change from `was` to `is` under the policies `Equal` and `Additive`, in that order. For each policy,
+    /// returns the name of the rejected field, or `None` if the policy accepts the change.
     fn rejected_fields(was: &v1::AgentInfo, is: &v1::AgentInfo) -> [Option<String>; 2] {
         [ReconfigurationPolicy::Equal, ReconfigurationPolicy::Additive].map(|policy| {
             check(policy, was, is).err().map(|error| match error {

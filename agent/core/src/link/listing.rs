@@ -15,11 +15,13 @@ use self::entry::Detail;
 pub(super) use self::entry::Entry;
 use self::size::Size;
 
-/// Maximum size of a registration's lists at [`Detail::Brief`]. At [`Detail::Minimal`] the lists always fit, because
-/// the number of tasks is limited.
+/// Maximum size of the lists in a `Register` message when their entries have medium detail ([`Detail::Brief`]). Entries
+/// that do not fit stay at [`Detail::Minimal`]. Minimal entries always fit, because their size and the number of tasks
+/// are limited.
 const BRIEF_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of bytes that full task and executor details may add to the lists in a `Register` message. The master
-/// accepts messages of 64 MiB, so this limit and `BRIEF_BYTES_MAX` leave 16 MiB for the agent's resources.
+/// Maximum number of bytes by which `Detail::Full` entries may enlarge the lists in a `Register` message. The master
+/// accepts messages of up to 64 MiB. This limit and `BRIEF_BYTES_MAX` add up to 48 MiB, which leaves 16 MiB for the
+/// agent's own resources.
 const FULL_BYTES_MAX: usize = 16 << 20;
 
 /// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.

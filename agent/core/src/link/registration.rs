@@ -22,9 +22,9 @@ impl Core {
         self.send_register(id, digest);
     }
 
-    /// Returns a hash of the task ids and frameworks, which a registration can send instead of the task list. Returns
-    /// `None` if a task has ended or its framework was removed. A hash cannot show that, so the master needs the full
-    /// list.
+    /// Returns a hash of the task ids and frameworks, which `Register` can carry instead of the task list. Returns
+    /// `None` if a task has ended or its framework was removed, because only the full list can tell the master about
+    /// that.
     fn task_digest(&self) -> Option<TaskDigest> {
         if self.tasks.iter().any(|(_, task)| task.has_ended() || task.is_abandoned()) {
             return None;
@@ -33,7 +33,8 @@ impl Core {
         Some(TaskDigest::new(self.frameworks.infos(), tasks))
     }
 
-    /// Sends `Register` with the digest, or else with the lists of tasks and frameworks.
+    /// Sends `Register`. If `digest` (a hash of the task ids and frameworks) is given, it replaces the lists of tasks
+    /// and frameworks.
     fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
         let all_operations = self.operations.list();
         let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task));
@@ -62,8 +63,8 @@ impl Core {
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
     }
 
-    /// Sends the full task list, which the master requests if the digest is not enough. The master may ask before or after
-    /// it confirms the registration.
+    /// Sends the full task list. The master requests it if the hash of the tasks in `Register` was not sufficient. The
+    /// request can arrive before or after the master confirms the registration.
     pub(super) fn list_tasks(&mut self, id: LinkId) {
         if self.link.registered_id().is_some() {
             let tasks = self.tasks.iter().filter(|(_, task)| !task.is_abandoned());
@@ -83,8 +84,8 @@ impl Core {
         if stays {
             self.identity.confirm(&message, &mut self.output);
         }
-        // A registration ends any drain. If the agent should still drain, the master sends `Drain` again right after
-        // this `Registered` message.
+        // Registering cancels any drain of this agent. If the agent should keep draining, the master sends `Drain`
+        // again right after this `Registered` message.
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;

@@ -52,7 +52,8 @@ impl Core {
         };
         let limitation = self.tasks.get(key).and_then(Task::limitation);
         let mut status = match limitation {
-            // An exceeded limit is the cause of the exit, even if a kill was requested meanwhile.
+            // If the container exceeded a resource limit, report that as the cause of the exit, even if the task was
+            // also being killed.
             Some(limitation) => self.limitation_status(now, key, limitation),
             None => self.exit_status(now, key, exit),
         };

@@ -78,13 +78,14 @@ impl Core {
         if !is_on(Bug::AgentLaunchesUnwritten) {
             changes.extend(self.container_record(&container));
         }
-        // As in Mesos, the task is staging until its process exists, including while its files are fetched.
+        // As in Mesos, the task stays in TASK_STAGING until its process starts, also while its URIs are being fetched.
+        // So no status update is sent yet.
         self.persist_task(&key, changes);
         self.publish_task(&key);
         self.launch_container(container, workload, user, resources);
     }
 
-    /// Returns the user and the resources of a command task that can run.
+    /// Validates a command task. Returns the user to run it as, and its resources.
     fn validate_command(
         &self,
         id: &TaskId,

@@ -1,4 +1,5 @@
-//! Tasks after a restart of the agent. A task with an executor follows that executor; for a command task:
+//! Recovery of tasks after an agent restart. For tasks that run in an executor, see `executors::recovery`. The outcome
+//! for a command task depends on its checkpointed state and on the state of its container:
 //!
 //! | checkpoint | container | outcome |
 //! |---|---|---|
@@ -46,7 +47,8 @@ impl Core {
         };
         let key: TaskKey = (framework_id.into(), (&task.info().task_id).into());
         if self.tasks.contains(&key) {
-            // An earlier record described the same task, so one of the two records is stored under a wrong key.
+            // This task was already recovered from another checkpoint record. Records are keyed by framework id and
+            // task id, so one of the two must be stored under a wrong key.
             self.statistics.recovery_errors += 1;
             return;
         }

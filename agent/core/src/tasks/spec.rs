@@ -13,14 +13,16 @@ use prost::Message;
 use crate::descriptions::{INLINE_BYTES_MAX, merged_resources};
 use crate::effect::TaskForExecutor;
 
-/// A task from a launch message or a record: decoded, and in its original bytes.
+/// A `TaskInfo` from a launch message or a checkpoint record, both decoded (`info`) and as the original protobuf bytes
+/// (`raw`).
 pub(crate) struct ReceivedTask {
     pub(crate) info: v1::TaskInfo,
     pub(crate) raw: Bytes,
 }
 
 impl ReceivedTask {
-    /// Decodes a copy of `bytes`, because a slice would keep the whole received message in memory.
+    /// Decodes a copy of `bytes`. Without the copy, the task would share the buffer of the received message and keep
+    /// that whole buffer in memory.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let raw = Bytes::copy_from_slice(bytes);
         Some(ReceivedTask { info: v1::TaskInfo::decode(raw.clone()).ok()?, raw })
@@ -37,7 +39,8 @@ impl ReceivedTask {
 pub(crate) struct TaskSpec {
     /// The description without secrets.
     info: Arc<v1::TaskInfo>,
-    /// The encoding of `info`. It keeps the framework's original bytes unless secrets or data were removed.
+    /// `info` in protobuf encoding. These are the exact bytes that the framework sent, unless secrets or `data` were
+    /// removed.
     raw: Bytes,
     /// The task as the framework sent it, with its secrets; `None` if it has no secrets or they were dropped. This copy
     /// is never checkpointed.
@@ -52,9 +55,8 @@ impl TaskSpec {
         let Some(redacted) = info.without_secrets() else {
             return TaskSpec { info: Arc::new(info), raw, with_secrets: None, bytes };
         };
-        // The task has secrets, and secrets are never checkpointed. After an agent restart, the task could therefore
-        // not be delivered to its executor anyway. So also leave `data`, which only the executor reads, out of the
-        // checkpoint.
+        // The task has secrets, which are never checkpointed, so it cannot be delivered to its executor after an agent
+        // restart. Only the executor reads `data`, so checkpointing `data` would be useless. Leave it out too.
         let mut spec = Self::encode(without_data(&redacted).unwrap_or(redacted));
         spec.with_secrets = Some(TaskForExecutor { raw, info: Arc::new(info) });
         spec.bytes += bytes;

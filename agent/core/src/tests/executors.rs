@@ -195,7 +195,8 @@ impl World {
     }
 }
 
-/// The lines of a transcript that are events or answers.
+/// Consumes the effects and returns the transcript lines of events sent to executors, answers to their calls, and
+/// closed streams.
 fn executor_lines(world: &mut World) -> Vec<String> {
     let transcript = world.transcript();
     let executor_lines = |line: &&str| {

@@ -232,7 +232,7 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
         world.transcript().contains("destroy"),
         "the container is an orphan and must be destroyed"
     );
-    // The agent registers only after the orphaned container has been destroyed.
+    // The agent registers only after it has destroyed the container left over from its previous run.
     world.handle(Input::LinkUp { link: LINK });
     assert_eq!(world.transcript(), "");
     world.destroyed(&container);
@@ -241,8 +241,8 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// In `mezzo dev`, the first Ctrl-C makes the agent end its tasks and leave. A second Ctrl-C kills the agent while a
-/// task still ignores SIGTERM.
+/// An agent that is killed while it ends its tasks recovers them at its next start. This happens in `mezzo dev`: the
+/// first Ctrl-C makes the agent end its tasks, and a second Ctrl-C kills the agent while a task still ignores SIGTERM.
 #[test]
 fn agent_killed_while_ending_tasks_recovers_them() {
     let mut world = World::registered();

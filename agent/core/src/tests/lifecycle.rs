@@ -58,7 +58,8 @@ fn status_has_ids_address_and_timestamp() {
     assert_eq!(place.network_infos[0].ip_addresses[0].ip_address(), "10.0.0.1");
 }
 
-/// Without its role, the task would get the secrets of the role `*`.
+/// The agent takes the task's role from the master's launch message. Secrets are resolved by role, so a task without
+/// its role would get the secrets of the default role `*`.
 #[test]
 fn task_gets_role_from_master() {
     let mut world = World::registered();

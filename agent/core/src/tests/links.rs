@@ -49,7 +49,8 @@ fn reregistration_lists_tasks_and_resends_updates() {
     );
 }
 
-/// The agent sends the full task list instead of the digest once a task has ended, or when the master asks for it.
+/// When the agent registers again, it sends a hash (digest) of its tasks instead of the task list. It falls back to the
+/// full list once a task has ended, or when the master asks for the list.
 #[test]
 fn reregistration_uses_digest_if_master_accepts_it() {
     let mut world = World::registered();
@@ -168,7 +169,8 @@ fn closes_link_to_silent_master() {
     assert_eq!(world.core.poll_timeout(), None);
 }
 
-/// A stopped or partitioned master may have opened the stream without ever answering.
+/// The agent closes a connection on which its registration gets no answer. A master can accept the connection and then
+/// hang or become unreachable.
 #[test]
 fn closes_link_after_registration_timeout() {
     let mut world = World::new();

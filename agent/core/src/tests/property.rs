@@ -235,8 +235,8 @@ impl Scenario {
             .iter()
             .map(|(id, host)| {
                 let found = match host {
-                    // A launch survives the agent's crash only if `mezzo-launcher` had already received it. To cover
-                    // both cases, decide that by the last character of the random container id.
+                    // A launch survives the agent's crash only if `mezzo-launcher` had already received it. The last
+                    // character of the random container id serves as a coin toss, so that the test covers both cases.
                     Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         Observed::Launching
                     }
@@ -274,7 +274,7 @@ impl Scenario {
         self.apply_effects();
     }
 
-    /// Runs without further faults until every task has ended.
+    /// Crashes the agent one last time, then runs without faults until every task has ended.
     fn settle(&mut self) {
         self.crash();
         self.apply_effects();

@@ -18,7 +18,8 @@ fn ended(status: i32) -> Observed {
     Observed::Ended { ending: Ending::Status(status), limitation: None }
 }
 
-/// Runs `before`, restarts with the container of `t` observed as `found`, and returns the result.
+/// Sets up a task with `before`, then restarts the agent, which finds the task's container in the state `found`.
+/// Asserts that the transcript of the effects equals `expected`.
 fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<Observed>, expected: &str) {
     let mut world = World::registered();
     let container = before(&mut world);
@@ -100,7 +101,8 @@ fn recovers_container_without_record_through_its_task() {
     let dropped = "persist t ENDED [LOST]\ndestroy after 1";
     check(lost(World::launched), None, dropped);
 
-    // Even if the container's record was lost, its exit ends the task as usual, and no checkpoint records remain.
+    // Even if the container's checkpoint record was lost, the container's exit ends the task as usual. After the
+    // updates are acknowledged, no task or container record remains.
     let mut world = World::registered();
     let container = lost(World::running)(&mut world);
     world.restart(config(), &[(&container, alive())]);

@@ -28,7 +28,8 @@ use crate::tasks::{Task, TaskKey, Tasks};
 /// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an executor can report for days
 /// while its framework is disconnected.
 const FRAMEWORK_BYTES_MAX: usize = 32 << 20;
-/// Memory limit for the updates of all frameworks. Beyond it, the frameworks with the largest backlogs are refused first.
+/// Memory limit for the unacknowledged status updates of all frameworks together. Once it is reached, the agent refuses
+/// further updates for frameworks that use more than an equal share of it.
 const ALL_BYTES_MAX: usize = 128 << 20;
 /// Estimated memory of the status updates that the agent itself generates for one task. A launch is accepted only if
 /// this much fits into the framework's memory limit for unacknowledged updates.
@@ -85,7 +86,8 @@ impl Updates {
         self.memory.fits(framework, principal, memory_of(status))
     }
 
-    /// Checks that the updates of another task would fit into the framework's backlog.
+    /// Checks that the framework's memory limit for unacknowledged status updates has room for the updates of one more
+    /// task.
     pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,

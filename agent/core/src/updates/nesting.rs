@@ -2,8 +2,8 @@
 
 use mezzo_proto::v1;
 
-/// Maximum number of parents of a container id. Receivers limit the nesting depth of protobuf messages. The agent
-/// forwards a status more deeply nested than the executor sent it, so a status that the agent could decode might be too
+/// Maximum number of nested `parent` ids in a status's container id. Protobuf decoders limit the nesting depth. The
+/// agent wraps a status in more messages than the executor did, so a status that the agent could decode might be too
 /// deep for the master. Mesos nests containers only one or two levels deep.
 const PARENTS_MAX: usize = 8;
 

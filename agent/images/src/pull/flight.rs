@@ -26,7 +26,7 @@ const PULLS_PER_OWNER: usize = 4;
 /// may wait for one pull.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The result of a pull's task. Dropping the last clone aborts the task.
+/// The shared future result of the tokio task that runs a pull. Dropping the last clone aborts that task.
 type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
 
 /// The image pulls that are running or waiting to start. Concurrent requests for the same image share one pull.

@@ -183,8 +183,9 @@ impl Unpacking {
         let expected = Expected { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
         let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
-            // The layer is already stored, but came from another source. Check the digests of this source's blob
-            // without unpacking it. Otherwise a requester could obtain a private layer just by knowing its digest.
+            // The layer is already stored, but came from another registry or archive. Read the blob anyway and verify
+            // its digests, to prove that this source really has the content. Otherwise a requester could obtain another
+            // tenant's private layer just by knowing its digest.
             return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
         }
         let lower = store.layer_paths(lower);

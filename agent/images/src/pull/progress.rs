@@ -13,7 +13,7 @@ pub struct Progress {
     pub unpacked_layers: usize,
     /// Number of layers in the image.
     pub total_layers: usize,
-    /// The failure after which the pull is trying again, if any.
+    /// The error message of the failed attempt, while the pull is retrying.
     pub retrying_because: Option<String>,
 }
 

@@ -20,7 +20,7 @@ pub struct PullRequest {
     /// The tenant that makes the request, such as a framework's principal. The limits on concurrent pulls and on the
     /// memory of images apply to each tenant separately.
     pub owner: String,
-    /// Receives the progress, at most ten times per second. An image from the cache reports nothing.
+    /// Receives progress updates, at most ten per second. No updates are sent if the image is already cached.
     pub progress: Option<watch::Sender<Progress>>,
 }
 

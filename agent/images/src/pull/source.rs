@@ -14,7 +14,7 @@ use crate::registry::Repository;
 use crate::store::{ImageStore, Origin};
 use crate::sync::blocking;
 
-/// The registry or local files that an image comes from, after the image's reference was resolved to a digest.
+/// The registry or the local files from which an image is pulled. The image's manifest has already been looked up.
 pub(super) enum Source {
     Registry { repository: Arc<Repository>, manifest: Vec<u8> },
     Local(LocalImage),
@@ -130,7 +130,8 @@ impl Plan {
         self.steps.iter().map(Step::size).fold(0, u64::saturating_add)
     }
 
-    /// Returns the compressed size of the layers that must be downloaded or unpacked.
+    /// Returns the total compressed size of the layers that the store does not have yet. A registry layer that was
+    /// stored only from a different blob or host counts as missing too.
     pub(super) fn missing_bytes(&self, store: &ImageStore) -> u64 {
         let is_missing = |step: &&Step| match step.origin() {
             Some(origin) => store.layer_from(step.ids.chain_id, origin).is_none(),

@@ -102,7 +102,8 @@ impl DockerConfig {
         (!name.is_empty()).then_some(name)
     }
 
-    /// Returns the entry of `auths` with the most specific path.
+    /// Returns the credentials that the file's `auths` section has for this host and repository. If several entries
+    /// match, uses the entry with the longest repository prefix.
     fn stored(&self, host: &str, repository: &str) -> Result<Option<Credentials>, InvalidEntry> {
         let matching = self.auths.iter().filter_map(|(key, entry)| {
             let (key_host, path) = split_key(key);

@@ -107,8 +107,8 @@ impl Endpoint {
             }
             response => response?,
         };
-        // Log in only if the registry itself sent the challenge. The target of a redirect could name a token
-        // service that steals the credentials.
+        // Log in only if the 401 response came from the registry itself, not from a host that it redirected to. Such a
+        // host could name its own token service in the response, and so steal the credentials.
         let is_own = response.url().origin() == self.url(path).origin();
         if response.status() == StatusCode::UNAUTHORIZED && is_own {
             let mut current = self.session.lock().await;

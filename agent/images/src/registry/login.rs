@@ -15,7 +15,8 @@ use crate::manifest::quote;
 /// Size limit of a token service's response. Tokens with a certificate chain have a few KiB.
 const TOKEN_RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
-/// The result of the last login.
+/// The authentication state for one registry or mirror: the `Authorization` header from the last login, and whether
+/// that login used credentials.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) authorization: Option<HeaderValue>,
@@ -27,7 +28,8 @@ enum Identity {
     #[default]
     Anonymous,
     Authenticated,
-    /// The agent has credentials, but did not send them, because the token service is in another domain.
+    /// Credentials exist but were not sent, because the registry named a token service in another domain, which is not
+    /// trusted.
     Withheld {
         service: String,
     },

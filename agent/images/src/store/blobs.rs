@@ -15,8 +15,9 @@ use crate::manifest::Descriptor;
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// Identifies a blob of one registry host. Downloads are not shared between hosts. Otherwise a malicious registry
-/// could corrupt the partial download of a private blob, or gain access to that blob by sending only its last byte.
+/// Identifies a blob together with the registry host that serves it, so that pulls from different hosts never share a
+/// download. If they did, a malicious registry could corrupt the partial download of another registry's private blob.
+/// It could also make its own image include that blob, by supplying only the missing last byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Origin(Digest);
 
@@ -42,7 +43,8 @@ impl BlobFile {
         Arc::new(Mutex::new(BlobFile { path, hasher: None }))
     }
 
-    /// Parses the name `ORIGIN.NUMBER`. The number lets a new download start while an old file is being deleted.
+    /// Parses the name of a blob's file, `ORIGIN.NUMBER`. The number makes each name unique, so that a new download of
+    /// a blob can start while the blob's old file is still being deleted.
     pub(super) fn parse_name(path: &Path) -> Option<(Origin, u64)> {
         let (origin, number) = path.file_name()?.to_str()?.split_once('.')?;
         Some((Origin(Digest::from_hex(origin).ok()?), number.parse().ok()?))

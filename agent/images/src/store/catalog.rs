@@ -13,12 +13,13 @@ use crate::digest::Digest;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// Maximum number of tags, and of accepted credentials, to remember per image. A request with a tag or credentials
-/// that were dropped asks the registry again.
+/// Maximum number of tags, and of accepted task credentials, to remember per image. Beyond this limit the oldest are
+/// forgotten, so a later pull that uses them misses the cache and contacts the registry.
 const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
 
-/// The credentials with which a request reads from a registry. They decide which cached images the request may use.
+/// Identifies the credentials that an image pull uses for the registry. A cached private image is served only to
+/// requests with credentials that the registry has accepted for that image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Access {
     /// The request has no task credentials. It reads anonymously or with the agent's own credentials, which every task
@@ -50,8 +51,8 @@ pub struct ImageSummary {
 }
 
 impl ImageStore {
-    /// Looks up an image in the cache, without any I/O. Finds the image only if it is public, or was pulled before with
-    /// the same task credentials as in `access`.
+    /// Looks up an image in the cache, without any I/O. Finds the image only if it was pulled before without task
+    /// credentials, or with the task credentials that `access` identifies.
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
         let mut index = self.index();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
@@ -65,9 +66,9 @@ impl ImageStore {
         Some(self.index().images.get(key)?.content.clone())
     }
 
-    /// Stores a pulled image: syncs its new layers, writes the records of the layers and the image, and points the
-    /// reference's tag to the image. If any record changed, also returns a ticket that resolves when the records
-    /// are on disk.
+    /// Stores a pulled image: syncs its new layers to disk, writes the database records of the layers and the image,
+    /// and points the reference's tag to the image. If any record changed, also returns a `Ticket`, with which the
+    /// caller can wait until the records are on disk.
     pub(crate) fn commit(
         &self,
         reference: Arc<Reference>,
@@ -120,7 +121,8 @@ impl Index {
         entries.all(|entry| entry.is_durable)
     }
 
-    /// Adds an image whose layers are synced, or grants `access` to the stored copy. Returns the stored content.
+    /// Adds an image to the index, unless it is there already, and lets requests with the credentials `access` use it.
+    /// The image's layers must already be synced to disk. Returns the content that the index now holds.
     fn add_image(
         &mut self,
         content: Arc<Content>,

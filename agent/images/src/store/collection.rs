@@ -27,8 +27,8 @@ impl ImageStore {
         self.paths.space()
     }
 
-    /// Removes unused data until the free space is at least the configured headroom plus `extra_bytes`. Logs a
-    /// failure.
+    /// Removes unused data until the free disk space is at least the configured `disk_headroom` plus `extra_bytes`.
+    /// Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         match self.free(|| Ok(self.missing_bytes(self.space()?, extra_bytes)), &[]) {
             Ok(Pruned { images: 0, bytes: 0 }) => {}

@@ -8,7 +8,7 @@ use mezzo_store::{OpenError, ReadError, WriteError};
 
 use crate::reference::ReferenceError;
 
-/// A failure of the store's directory or records.
+/// A failure to access the image store's files or its database.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
     #[error("could not open the database of the image store")]

@@ -1,5 +1,5 @@
-//! Unpacked layers. Other pulls can use a new layer immediately, but its record is written only when its image is
-//! complete.
+//! Unpacked layers. Other pulls can use a new layer immediately, but the layer is recorded in the database only when
+//! the whole image has been pulled.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use super::paths::{Partial, delete};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Maximum number of origins (registry blobs known to contain the layer) to remember per layer. A pull from an
-/// origin that was dropped downloads the layer again.
+/// Maximum number of origins (registry blobs known to contain the layer) to remember per layer. Beyond this limit the
+/// oldest origin is forgotten, so a later pull of that blob downloads it again.
 const ORIGINS_MAX: usize = 16;
 
 /// A complete and verified layer.

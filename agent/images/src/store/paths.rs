@@ -23,7 +23,7 @@ pub(super) struct Paths {
     pub(super) files: PathBuf,
 }
 
-/// The size of the store's file system, in bytes.
+/// The free and the total space of the store's file system, in bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct Space {
     /// Free space without the blocks that are reserved for root.
@@ -97,7 +97,8 @@ impl Drop for Partial {
     }
 }
 
-/// Deletes a file or a tree, if it exists. Only logs a failure, because the next start tries again.
+/// Deletes a file or a directory tree, if it exists. A failure is only logged, because leftover files are deleted again
+/// when the store is next opened.
 pub(super) fn delete(path: &Path) {
     let deleted = fs::symlink_metadata(path).and_then(|metadata| {
         if metadata.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }

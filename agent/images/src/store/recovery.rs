@@ -21,8 +21,8 @@ use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// Number of a layer directory, `layers/0`, that is reserved for the containerizer's own layer. The store never uses or
-/// deletes that directory.
+/// Reserves the directory `layers/0` for the containerizer, which creates a layer with the containers' mount points
+/// there. The store never uses or deletes that directory.
 const RESERVED_LAYER: u64 = 0;
 
 /// Mode of the store's directory. Layers contain setuid programs and private data, so only root may access them.
@@ -43,7 +43,8 @@ impl ImageStore {
         }
         fs::set_permissions(&paths.root, Permissions::from_mode(ROOT_MODE))
             .map_err(StoreError::io("set the mode of", &paths.root))?;
-        // Opening the records locks the store against other processes, so do it before deleting anything.
+        // Opening the database takes a lock that keeps other processes out of the store, so open it before deleting
+        // anything.
         let records = Store::open(&paths.records, &layout())
             .map_err(|error| StoreError::Open(Arc::new(error)))?;
 
@@ -145,8 +146,8 @@ impl Recovery<'_> {
         Some(())
     }
 
-    /// Deletes layers and files that have no record. Adds partial downloads to the index, so that pulls can resume
-    /// them.
+    /// Deletes layer directories and cached files that have no record in the database. Adds partial downloads to the
+    /// index, so that pulls can resume them.
     fn sweep(&mut self) -> Result<(), StoreError> {
         let layers = self.index.layers.values().map(|entry| entry.layer.number);
         let layers = layers.chain([RESERVED_LAYER]).map(|number| self.paths.layer(number));

@@ -19,8 +19,8 @@ use crate::reference::Reference;
 /// Time for which the blobs and layers of unfinished pulls are kept, so that a restarted task can resume its pull.
 const LEFTOVER_MICROS: u64 = 3600 * 1_000_000;
 
-/// If the index has more blobs or more layers than this, all data of unfinished pulls is removed. This bounds the
-/// index's memory.
+/// If the index has more blobs or more layers than this, garbage collection removes the data left by unfinished pulls
+/// without waiting for it to expire. This bounds the index's memory.
 const LEFTOVER_THRESHOLD: usize = 50_000;
 
 /// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's memory.
@@ -73,9 +73,10 @@ impl Removal<'_> {
         layers.into_iter().for_each(|chain_id| self.layer(chain_id));
     }
 
-    /// Removes unused images until their total memory is within [`UNUSED_BYTES_MAX`]. The largest images go first, so
-    /// that one tenant cannot evict other tenants' images by pulling images with huge configurations.
-    /// Excluded images count towards the total, but are never removed.
+    /// Limits the RAM that the metadata of unused images takes, by removing images until the total is within
+    /// [`UNUSED_BYTES_MAX`]. The images with the largest metadata go first, so that a tenant who pulls images with huge
+    /// configurations cannot evict other tenants' images. Images that are excluded from garbage collection count
+    /// towards the total, but are never removed.
     pub(super) fn largest_in_memory(&mut self, excluded: &[Reference]) {
         let contents = self.index.images.values().map(|entry| &entry.content);
         let unused = contents.filter(|content| !is_leased(content));
@@ -179,7 +180,7 @@ impl Removal<'_> {
         }
     }
 
-    /// Deletes the records, unlocks the index, and then deletes the files.
+    /// Completes the removal: deletes the entries' database records, unlocks the index, and then deletes their files.
     pub(super) fn finish(self) -> Result<Pruned, StoreError> {
         let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
@@ -192,9 +193,9 @@ impl Removal<'_> {
     }
 }
 
-/// Deletes layer directories. Renames the directories and syncs the renames before deleting any content. A layer's
-/// record may survive a crash, and must then not point to a half-deleted directory. The alternative is to sync the
-/// deletion of the records first, but that could block forever on a full disk.
+/// Deletes layer directories. A crash can undo the deletion of a layer's database record, and that record must then not
+/// point to a half-deleted directory. So this function renames the directories, and syncs the renames, before it
+/// deletes any content. Syncing the database instead could block forever on a full disk.
 fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
     if layers.is_empty() {
         return Ok(());

@@ -69,8 +69,9 @@ impl Attributes {
                 // Ignore a file system that lacks extended attributes, as Docker does, so that the image stays
                 // usable.
                 Ok(()) | Err(Errno::NOTSUP) => {}
-                // ext4 also returns ENOSPC if a file's attributes exceed one block. Report a different error in that
-                // case, because ENOSPC would make the pull evict other images although the disk has space.
+                // ext4 returns ENOSPC not only on a full disk, but also if a file's extended attributes exceed one
+                // block. If the disk has space, report E2BIG instead, because ENOSPC would make the pull evict other
+                // images for nothing.
                 Err(Errno::NOSPC) if fstatvfs(&file)?.f_bavail > 0 => return Err(Errno::TOOBIG),
                 Err(errno) => return Err(errno),
             }

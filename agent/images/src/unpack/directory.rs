@@ -46,8 +46,8 @@ impl Root {
         Ok(Directory { path: path.to_owned(), modified: modified(&file.metadata()?), file })
     }
 
-    /// Calls `create`. If `name` exists in `parent`, removes it and calls `create` again, because the last entry of a
-    /// path wins.
+    /// Calls `create` to create `name` in `parent`. If that name exists, removes the existing file or directory and
+    /// tries again, because a later archive entry replaces an earlier entry with the same path.
     pub(super) fn replace<T>(
         &self,
         parent: &Directory,

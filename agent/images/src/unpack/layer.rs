@@ -145,8 +145,9 @@ impl<'a> LayerWriter<'a> {
         Ok(self.current.take().map_or(Ok(()), Directory::close)?)
     }
 
-    /// Follows this layer's links in `path`, and creates the directories that the archive omits. Such a directory
-    /// copies its attributes from the lower layers, because an overlay shows those of the topmost directory.
+    /// Opens the directory `path`, following this layer's symbolic links and creating any directories that the archive
+    /// omits. A created directory gets the attributes of the same directory in the lower layers. Otherwise it would
+    /// change them, because overlayfs shows the attributes of the topmost directory.
     fn create_parents(&mut self, path: &Path) -> Result<Directory, Fault> {
         let mut walk = Walk::new(path);
         while walk.advance()? {

@@ -77,8 +77,8 @@ impl MergedView {
 }
 
 impl<'a> Node<'a> {
-    /// Looks up a name in this directory. Only layers in which this node is a real directory are searched, so the
-    /// kernel follows no link.
+    /// Looks up `name` in this directory. Skips layers that have a symbolic link or another file in place of this
+    /// directory, so that the kernel never follows a link of the image.
     pub(super) fn child(&self, name: &OsStr) -> io::Result<Option<Node<'a>>> {
         self.search(name, [self.layer].into_iter().chain(self.merged.iter().copied()))
     }

@@ -11,15 +11,17 @@ use rustix::io::Errno;
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
-/// Maximum number of names to look up for one path, including the names in the targets of its links. Each name may
-/// cost a system call for every directory above it in every layer, and the lookup cannot be cancelled.
+/// Maximum number of path components to look up for one path, including those in the targets of symbolic links. The
+/// limit keeps a lookup short, because it cannot be cancelled. Each component may cost one system call per parent
+/// directory and layer.
 const NAMES_MAX: usize = 256;
 
 /// Maximum number of components in a path. The depth is limited because removing a tree takes one file descriptor
 /// per level.
 const DEPTH_MAX: usize = 128;
 
-/// Longest path in bytes. With the path of the layer's directory, it must fit into `PATH_MAX`.
+/// Maximum length of a path inside a layer, in bytes. It is below `PATH_MAX` to leave room for prepending the path of
+/// the layer's directory.
 const PATH_BYTES_MAX: usize = 3072;
 
 /// Makes `path` relative and removes `.` and `..`, without looking at any file. The root's parent is the root.

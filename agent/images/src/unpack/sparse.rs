@@ -65,7 +65,8 @@ impl PaxSparse {
         if self.numbers.len() > 2 * EXTENTS_MAX { Err(BAD_MAP) } else { Ok(()) }
     }
 
-    /// Returns the map, or `None` if the file is not sparse. Leaves `content` at the data of the first extent.
+    /// Returns the size and the data extents of a sparse file, or `None` if the file is not sparse. Afterwards
+    /// `content` is positioned at the data of the first extent.
     pub(super) fn into_map(
         self,
         content: &mut Take<impl BufRead>,

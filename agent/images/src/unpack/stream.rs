@@ -88,7 +88,8 @@ fn decompress(
     }
 }
 
-/// Chooses the decoder by the magic number, because saved archives have no media types and some images have wrong ones.
+/// Chooses the decompressor by the blob's magic number. The media type is not used, because archives from `docker save`
+/// have no media types, and some images declare wrong ones.
 fn decoder<'a>(mut blob: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match blob.fill_buf()? {
         [0x1f, 0x8b, 0x08, ..] => Box::new(MultiGzDecoder::new(blob)),

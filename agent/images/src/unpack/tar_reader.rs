@@ -208,7 +208,7 @@ impl<R: BufRead> TarReader<R> {
 }
 
 impl<R: BufRead + Seek> TarReader<R> {
-    /// Seeks past the content of the current entry, and returns the content's position in the archive.
+    /// Seeks past the content of the current entry, and returns the byte range of that content in the archive.
     pub(crate) fn locate_content(&mut self) -> Result<Range<u64>, UnpackError> {
         let length = i64::try_from(self.content.limit()).map_err(|_| BAD_NUMBER)?;
         self.content.set_limit(0);

@@ -57,8 +57,8 @@ pub(super) fn set_opaque(directory: impl AsFd) -> Result<(), Errno> {
     fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())
 }
 
-/// Removes all whiteouts below a directory that became opaque. If a directory is not merged with a lower directory,
-/// overlayfs shows the whiteouts in it as broken entries.
+/// Removes all whiteouts below a directory that became opaque. overlayfs hides whiteouts only in directories that it
+/// merges with a lower directory. In an opaque directory it would list them as broken entries.
 pub(super) fn remove_whiteouts(directory: &Path) -> io::Result<()> {
     let modified = fs::metadata(directory)?.modified()?;
     for entry in fs::read_dir(directory)? {

@@ -39,8 +39,9 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     let (reference, gate) =
         (registry.push("app", &source), registry.hold_back(&source.layer_digest(2)));
     let (image, ()) = tokio::join!(agent.pull(&reference), async {
-        // Wait until layer 1 (shared with an unused image) and the new layer 2 are stored. The fourth blob is then
-        // downloaded, but cannot be unpacked before the third, which the registry holds back.
+        // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with the unused image
+        // `base`, and layer 2 is new. The fourth blob is downloaded but not unpacked, because it must wait for the
+        // third, which the registry holds back.
         until(|| agent.stored("layers") == ["1", "2"] && registry.connections() == 1).await;
         assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
         gate.call_once(|| ());
@@ -195,7 +196,8 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
     assert_eq!(repositories(&agent), ["cached"]);
 }
 
-/// Regression test: a pull of a few hundred bytes evicted the images of all frameworks.
+/// Regression test: an image of a few hundred bytes could declare a huge size, and garbage collection then evicted the
+/// images of all frameworks to make room for it.
 #[tokio::test]
 async fn sizes_that_an_image_only_claims_evict_nothing() {
     let (disk, registry) = (Mount::ext4(64), Registry::start());
@@ -259,7 +261,8 @@ async fn memory_limit_keeps_excluded_images() {
         ])
         .configure(|config| config["config"] = json!({"Env": [ballast]}))
     };
-    // The excluded image is the largest, so it would be removed first.
+    // Make the image that is excluded from garbage collection the largest. If the exclusion were ignored, this image
+    // would be removed first.
     agent.pull(&registry.push("excluded", &inflated(260_000))).await.unwrap();
     let smaller = inflated(250_000);
     for number in 0..95 {

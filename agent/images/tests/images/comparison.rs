@@ -41,7 +41,8 @@ async fn generated_images_equal_the_result_of_umoci() {
     }
 }
 
-/// Generates layers that are valid on top of each other. Parent directories of lower layers are omitted.
+/// Generates a random but valid stack of layers. A layer's archive may omit parent directories that exist in lower
+/// layers.
 struct Generator {
     random: Random,
     /// The file tree that results from all layers generated so far.
@@ -149,7 +150,8 @@ impl Generator {
     }
 }
 
-/// Returns the installed Debian packages for which `format` prints a `wanted` value, smallest first.
+/// Returns the installed Debian packages for which `wanted` accepts the value of the `dpkg-query` format string
+/// `format`. The smallest package comes first.
 fn packages(format: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let format =
         format!("${{db:Status-Status}} ${{Installed-Size}} ${{binary:Package}} {format}\n");
@@ -163,7 +165,8 @@ fn packages(format: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     BTreeSet::from_iter(packages).into_iter().map(|(_, name)| name.to_owned()).collect()
 }
 
-/// Packs the installed files of packages with GNU tar, without translations.
+/// Returns a tar archive, made by GNU tar, of the installed files of these Debian packages. Omits the files under
+/// `locale/`.
 fn package_layer(agent: &Agent, packages: &[String], format: &str) -> Vec<u8> {
     let list = run(Command::new("dpkg-query").arg("--listfiles").args(packages));
     let list = String::from_utf8(list).unwrap();

@@ -16,7 +16,8 @@ use crate::support::tree::snapshot;
 
 const SECRET: &str = "the content of a file on the host";
 
-/// Stands for the absolute path of the directory `outside`.
+/// Placeholder in the paths of test archives. It is replaced with the absolute path of the directory `outside`, which
+/// the unpacker must not touch.
 const OUTSIDE: &str = "OUTSIDE";
 
 const LIMITS: UnpackLimits =

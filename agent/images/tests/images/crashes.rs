@@ -22,7 +22,8 @@ use crate::support::{Agent, Random, config, request};
 /// one per line.
 const CHILD: &str = "MEZZO_TEST_CRASH";
 
-/// Kills the process when the number of remaining steps reaches zero.
+/// A `tracing` subscriber that counts down on each log message, and kills the process at the first message after the
+/// count has reached zero.
 struct Killer(AtomicUsize);
 
 impl Subscriber for Killer {
@@ -62,8 +63,9 @@ async fn act_as_child() {
     process::exit(0);
 }
 
-/// Runs a child process repeatedly and kills it one step later each time. After each kill, calls `after_kill` and
-/// checks the store. Returns the number of runs in which the child's persistent lease survived the kill.
+/// Runs `act_as_child` in a child process repeatedly, and kills the child one log message later each time. After each
+/// kill, calls `after_kill` and checks the store. Returns the number of runs after which the image was still protected
+/// by the child's call of `Images::hold`.
 async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let registry = Registry::start();
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));

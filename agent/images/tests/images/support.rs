@@ -71,7 +71,7 @@ impl Agent {
         self.send(request(reference)).await
     }
 
-    /// Pulls `image` from an OCI layout called `name`.
+    /// Writes `image` as an OCI layout into the directory `name`, and pulls it from there.
     pub async fn load(&self, name: &str, image: &TestImage) -> Result<Image, String> {
         self.pull(&image.write_layout(&self.path(name))).await
     }
@@ -98,7 +98,8 @@ impl Agent {
     }
 }
 
-/// Returns settings with quick retries, which do not depend on the free space of the machine.
+/// Returns test settings: retries are quick, and no disk headroom is required, so that tests do not depend on the
+/// machine's free disk space.
 pub fn config(directory: &Path) -> ImagesConfig {
     ImagesConfig {
         disk_headroom: 0.0,

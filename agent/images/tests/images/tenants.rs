@@ -1,4 +1,4 @@
-//! A tenant must neither obtain nor change another tenant's private image.
+//! Tests that a tenant can neither obtain nor change another tenant's private image.
 
 use std::fs;
 
@@ -39,7 +39,8 @@ impl Scene {
         self.agent.send(PullRequest { credentials, ..request(&self.reference) }).await
     }
 
-    /// Returns a copy of the private image that has the manifest and the configuration, but no layer blobs.
+    /// Returns a copy of the private image without its layer blobs. An attacker could publish such a copy to try to get
+    /// the private layers from the agent's cache.
     fn claim(&self) -> TestImage {
         let mut claim = self.private.clone();
         claim.blobs.retain(|digest, _| (0..2).all(|n| *digest != self.private.layer_digest(n)));

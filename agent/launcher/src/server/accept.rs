@@ -33,7 +33,8 @@ impl Server {
             let socket = match self.endpoint.listener.accept() {
                 Ok((stream, _)) => OwnedFd::from(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // accept(2) fails for lack of descriptors even if the backlog is empty.
+                // Without a free descriptor, accept(2) fails even if no client is waiting. There is nothing to do in
+                // that case.
                 Err(_) if !self.has_backlog() => return,
                 Err(error) if self.evict_idle() => {
                     self.log_limited(format_args!(
@@ -90,8 +91,8 @@ impl Server {
         poll(&mut listener, PollTimeout::ZERO) != Ok(0)
     }
 
-    /// Closes the oldest connection that has sent no request; agents send a request immediately. Returns whether a
-    /// connection was closed.
+    /// Closes the oldest connection that has sent no request. It is unlikely to belong to an agent, because agents send
+    /// a request right after connecting. Returns whether a connection was closed.
     fn evict_idle(&mut self) -> bool {
         let mut silent = self.sources.iter().filter(|(_, source)| {
             matches!(source, Source::Connection(connection) if !connection.has_asked())

@@ -332,7 +332,8 @@ fn execute_keeping(
     Ok(execveat(program, c"", arguments, &environment, AtFlags::AT_EMPTY_PATH)?)
 }
 
-/// Returns the command line for the next binary. The socket path identifies the launcher in process lists.
+/// Returns the command line for the binary that an upgrade or a rollback executes. It includes the socket path, so that
+/// `ps` shows which launcher this is.
 fn arguments(
     socket: &Path,
     memfd: BorrowedFd<'_>,

@@ -78,7 +78,8 @@ fn signals_reach_the_whole_process_group() {
     assert_eq!(fixture.expect_exited("group"), 5 << 8);
 }
 
-/// Regression test: a server that a shell had started was killed as soon as the shell had ended.
+/// Regression test: after SIGTERM, a server that a shell had started was killed as soon as the shell exited. It must
+/// have time to shut down.
 #[test]
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
@@ -119,7 +120,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     assert_eq!(line(&mut output), "");
 }
 
-/// Regression test: `> /dev/stdout` emptied the log file.
+/// Regression test: a command that redirected to `/dev/stdout` with `>` truncated its log file.
 #[test]
 fn output_that_is_opened_by_name_is_appended() {
     let fixture = Fixture::new();
@@ -139,7 +140,8 @@ fn output_of_a_killed_container_is_not_lost() {
     let fixture = Fixture::new();
     let log = fixture.path("log");
     let file = File::options().append(true).create(true).open(&log).expect("log file");
-    // The test stops `mezzo-init`, which copies the output, so the last line stays in the pipe.
+    // `mezzo-init` copies the command's output from a pipe to the log. The test stops it with SIGSTOP before the script
+    // prints "last", so that line is still in the pipe when the container is killed.
     let script = "while [ ! -e go ]; do sleep 0.01; done; echo last; touch written; sleep 1000";
     let pid = fixture.shell("killed", script).launch_to(file.as_fd());
     fixture.expect_started("killed");
@@ -171,7 +173,7 @@ fn kill_ends_everything_in_the_pid_namespace() {
     let event = fixture.next_event();
     let container = "stubborn".to_owned();
     assert_eq!(event, Event::Exited { container, status: SIGKILL, recorded: false });
-    // The output ends only when the last process is gone.
+    // End of file on the output proves that all processes of the container have exited.
     assert_eq!(line(&mut output), "");
     match fixture.client().kill("stubborn") {
         Err(ClientError::Refused { code: RefusalCode::Ended, .. }) => {}
@@ -220,7 +222,8 @@ fn a_command_that_cannot_be_executed_is_a_failed_launch() {
         assert_eq!((failure.step, failure.errno), (Step::Exec, errno), "{id}");
         assert_eq!(fixture.state(id), Some(ContainerState::Failed(failure)), "{id}");
         let file = File::open(Setup::exit_path(&fixture, id)).expect("exit file");
-        // The agent reads this file if the launcher has died.
+        // The exit file must show the failure too (exit code 127), because the agent relies on that file if the
+        // launcher has died.
         assert_eq!(read_exit_file(&file).expect("read"), Some(127 << 8), "{id}");
     }
 }

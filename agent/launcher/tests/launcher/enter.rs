@@ -253,7 +253,7 @@ fn extra_processes(pid: i32) -> Vec<i32> {
     };
     let own = children(pid);
     let all = fs::read_dir("/proc").expect("/proc").filter_map(|e| inside(e.expect("entry")));
-    // `own` holds the children of init; its only child is the container's command.
+    // Exclude init (`pid`) and its only child, the container's command (`own`).
     all.filter(|other| *other != pid && !own.contains(other)).collect()
 }
 
@@ -273,7 +273,7 @@ fn closing_socket_kills_all_descendants() {
     let mut beside = Entered::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
     assert_eq!(beside.next(), Some(CheckReport::Started));
     let end = std::time::Instant::now() + PATIENCE;
-    // The supervisor, the shell and five `sleep` processes.
+    // Wait for seven processes: the shell, its parent `mezzo-check`, and five `sleep` processes.
     while extra_processes(pid).len() < 7 || !output(&fixture).contains("ready") {
         assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
         std::thread::yield_now();
@@ -301,7 +301,7 @@ fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
     let beside = Entered::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
-    // The supervisor may be killed before it reports the start.
+    // The script kills its parent, `mezzo-check`, which may or may not have sent `Started` by then.
     let first = beside.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
     assert!(first.is_none() || beside.next().is_none());

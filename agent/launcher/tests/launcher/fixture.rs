@@ -34,7 +34,8 @@ impl Fixture {
         Fixture::with_program(program, Some((files, files)))
     }
 
-    /// Starts a launcher that kills itself at a fault point.
+    /// Starts a launcher that kills itself when it reaches the fault injection point named `point`. A wrapper script is
+    /// written to the directory `scripts`.
     pub fn dying_at(point: &str, scripts: &Path) -> Fixture {
         let program = scripts.join("launcher");
         let launcher = env!("CARGO_BIN_EXE_mezzo-launcher");
@@ -82,7 +83,7 @@ impl Fixture {
 
     /// Returns the pid of the launcher that wrote the last log line.
     pub fn launcher_pid(&self) -> i32 {
-        // A reply proves that the launcher has written its first log line.
+        // Make sure that the log is not empty: the launcher writes its first line before it answers any request.
         self.client().list().expect("list");
         let log = fs::read_to_string(self.path("launcher.log")).expect("log");
         let lines = log.lines().rev();
@@ -106,7 +107,7 @@ impl Fixture {
     pub fn expect_started(&self, id: &str) -> i32 {
         match self.next_event() {
             Event::Started { container, pid, start_time_ticks } if container == id => {
-                // The process may have ended meanwhile.
+                // Compare the reported start time with the actual one, unless the process has already ended.
                 let actual = mezzo_agent_sys::start_time(pid).ok();
                 assert!(actual.is_none_or(|actual| actual == start_time_ticks), "{actual:?}");
                 pid
@@ -263,7 +264,7 @@ pub fn descriptors(pid: i32) -> Vec<i32> {
     numbers
 }
 
-/// Pids whose parent is this process, zombies included.
+/// Returns the pids of the children of `parent`, including zombies.
 pub fn children(parent: i32) -> Vec<i32> {
     let of_process = |entry: fs::DirEntry| {
         let pid: i32 = entry.file_name().to_str()?.parse().ok()?;

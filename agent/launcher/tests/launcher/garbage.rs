@@ -31,7 +31,8 @@ fn raw_connection(path: &Path) -> OwnedFd {
     fd
 }
 
-/// Encodes a call as an inline packet.
+/// Wraps an encoded call in a packet. The leading 0 says that the request is in the packet itself, and `0x08, 7`
+/// encodes the sequence number 7.
 fn packet(call: &[u8]) -> Vec<u8> {
     [&[0, 0x08, 7], call].concat()
 }
@@ -222,7 +223,8 @@ fn evicts_connections_without_requests() {
     assert!(descriptors(launcher).len() <= before.len() + 16);
     drop((silent, other));
 
-    // Active connections are not evicted, so the next connection is refused.
+    // These 15 connections and the agent's reach the limit of 16. All have sent a request, so the launcher evicts none
+    // of them and refuses further connections.
     let busy: Vec<OwnedFd> = (0..15).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
         asks(peer, &HELLO);
@@ -275,7 +277,7 @@ for _ in range(300):
 fn without_descriptors_connections_wait_and_are_served_later() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
-    // Leave exactly three free descriptors.
+    // Lower the launcher's open file limit so that it can open exactly three more descriptors.
     let last = (0..).filter(|number| !before.contains(number)).nth(2).expect("some are free");
     limit_files(launcher, last + 1);
     let mut busy: Vec<OwnedFd> = (0..3).map(|_| raw_connection(socket)).collect();

@@ -339,8 +339,8 @@ fn system_calls_are_filtered() {
     }
 }
 
-/// Regression test: the CPU quota was set before the setup of a container, and throttled that setup. The launcher must
-/// write such a limit (`late_limit`) itself, before the command starts.
+/// Regression test: the CPU quota (`late_limit`) was set too early, and throttled the setup of the container. The
+/// launcher must write the quota after the setup, but before the command starts.
 #[test]
 fn sets_a_late_limit_before_the_command_starts() {
     let fixture = Fixture::new();

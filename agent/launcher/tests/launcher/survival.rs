@@ -57,7 +57,8 @@ fn broadcasts_events_but_not_replies() {
     events.recv_timeout(PATIENCE).expect_err("that was the last");
 }
 
-/// Init gets SIGPIPE when it reports the start, and must not forward that signal.
+/// With the launcher dead, `mezzo-init` gets SIGPIPE when it reports the command's start on the status pipe. It must
+/// not forward that signal to the command.
 #[test]
 fn command_survives_launcher_crash_before_start_report() {
     let scripts = tempfile::tempdir().expect("directory");
@@ -75,7 +76,8 @@ fn command_survives_launcher_crash_before_start_report() {
             }
         }
         drop(writer);
-        // End of file means that the command has ended. Init records the exit status right afterwards.
+        // Read the output until end of file, which means that the command has ended. `mezzo-init` writes the exit file
+        // shortly afterwards, so poll that file.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
         let path = Setup::exit_path(&fixture, id);
         let end = std::time::Instant::now() + PATIENCE;

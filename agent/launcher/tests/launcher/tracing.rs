@@ -1,4 +1,4 @@
-//! Attacks of a task on `mezzo-init` and `mezzo-check`, which run as the same user.
+//! Tests that a task cannot trace or inspect `mezzo-init` and `mezzo-check`, although they run as the task's user.
 
 use std::fs;
 use std::io::Read;

@@ -52,7 +52,7 @@ fn expect_image(pid: i32, program: &Path) {
     assert_eq!(name, "mezzo-launcher\n");
 }
 
-/// A frozen v2 cgroup, which keeps a launch in progress.
+/// A frozen cgroup (v2). A container that joins it hangs in the middle of its launch until the cgroup is thawed.
 struct Frozen(PathBuf);
 
 impl Frozen {

@@ -64,8 +64,8 @@ fn default_containers_inherit_restrictions_from_zygote() {
     let first = zygote(&fixture);
     check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote(&fixture), first, "one makes all");
-    // Only the zygote is restricted, not the launcher. So a container can have other capabilities (in a new zygote), or
-    // no seccomp filter.
+    // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
+    // other capabilities ("c", which replaces the zygote), or without a seccomp filter ("d").
     check(&fixture, "c", 1);
     wait_gone(first);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
@@ -104,7 +104,8 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     assert_eq!(fixture.expect_exited("b"), 3 << 8);
 }
 
-/// If the zygote were not killed, it could still create the container after the timeout.
+/// The launcher must kill a zygote that does not reply in time. Otherwise the zygote could still create the container
+/// after the launch has timed out.
 #[test]
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();

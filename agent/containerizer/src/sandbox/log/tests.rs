@@ -221,7 +221,8 @@ fn does_not_open_a_pipe_that_replaces_the_output_file() {
     nix::unistd::mkfifo(&path, Mode::S_IRWXU).expect("makes a pipe");
     let reader = open(&path, OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).expect("opens");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a pipe");
-    // The reader gets `POLLHUP` once a writer has opened and closed the pipe.
+    // Check that `Log::open` never opened the pipe. If it had opened the pipe for writing and closed it, the reader
+    // would now get `POLLHUP`.
     let mut watched = [PollFd::new(reader.as_fd(), PollFlags::POLLIN)];
     assert_eq!(poll(&mut watched, PollTimeout::ZERO), Ok(0));
 }

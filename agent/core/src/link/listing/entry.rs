@@ -13,7 +13,8 @@ const MINIMAL_RESOURCES_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
-    /// Ids, state and small scalar resources: about 1 KiB at most. Frameworks are omitted.
+    /// Lists only ids, state and small scalar resources, about 1 KiB per entry at most. A `FrameworkInfo` is not listed
+    /// at all at this level.
     Minimal,
     /// Ids, state, users and all resources. The master needs the resources of executors and of tasks that it does not know.
     Brief,

@@ -5,15 +5,18 @@ use mezzo_proto::internal::v1::{AgentToMaster, Register};
 use mezzo_proto::{decoded_size, v1};
 use prost::{Message, encoding};
 
-/// Ratio of the master's limits on a message: 256 MiB in memory after decoding, to 64 MiB on the wire.
+/// Bytes of decoded memory that count as one encoded byte. The master limits a message to 64 MiB on the wire and to 256
+/// MiB after decoding. Dividing a decoded size by this ratio lets one number cover both limits.
 const DECODED_BYTES_PER_BYTE: usize = 4;
-/// Maximum number of resource ranges, such as port ranges, that the master accepts in a registration. The master counts
-/// only executors and the tasks that it does not know. The agent cannot tell which tasks those are, so it counts all
-/// tasks.
+/// Maximum number of resource ranges, such as port ranges, that the master accepts in a `Register` message. The master
+/// counts the ranges of all executors, and of those tasks that are new to it. The agent cannot tell which tasks are new
+/// to the master, so it counts the ranges of all tasks.
 const RANGES_MAX: usize = 5000;
-/// Maximum number of frameworks in a registration that the master does not already know.
+/// The master's limit on the number of frameworks in a `Register` message. The master counts only frameworks that are
+/// new to it, but the agent counts all of them.
 const FRAMEWORKS_MAX: usize = 1000;
-/// Maximum total number of roles of the frameworks in a registration that the master does not already know.
+/// The master's limit on the total number of framework roles in a `Register` message. The master counts only the roles
+/// of frameworks that are new to it, but the agent counts all of them.
 const ROLES_MAX: usize = 20_000;
 /// The master's limit on a single FrameworkInfo.
 const FRAMEWORK_BYTES_MAX: usize = 4 << 20;
@@ -46,7 +49,8 @@ impl Size {
         encoding::message::encode(REGISTER, lists, &mut message);
         let decoded = decoded_size::<AgentToMaster>(&message).ok()?;
         let decoded = decoded.saturating_sub(size_of::<AgentToMaster>() + size_of::<Register>());
-        // The master decodes the descriptions of tasks in a second step.
+        // Each `task_info` is an opaque bytes field, which the master decodes separately. Add the memory that the
+        // decoded `TaskInfo`s take.
         let described = lists.tasks.iter().chain(&lists.ending_tasks).map(|task| {
             let bytes = decoded_size::<v1::TaskInfo>(&task.task_info).unwrap_or_default();
             bytes.saturating_sub(size_of::<v1::TaskInfo>() + task.task_info.len())

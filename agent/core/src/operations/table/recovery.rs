@@ -10,9 +10,9 @@ use crate::identity::{Identity, Startup};
 use crate::output::Output;
 
 impl Operations {
-    /// Syncs the agent's recovered total resources to disk, and passes them to the API's view. The previous agent
-    /// process may have been killed before its own sync, and the agent must not act on records that a power loss can
-    /// undo.
+    /// Writes the recovered total resources to the checkpoint with a sync, and publishes them for the agent's HTTP API.
+    /// The sync is needed because the previous agent process may have died between writing and syncing its records. A
+    /// power loss could then undo records that this process has already acted on.
     pub(crate) fn recover_total(&self, has_records: bool, output: &mut Output) {
         if has_records || !self.total_if_changed().is_empty() {
             output.persist_synced(vec![self.resources_record()]);
@@ -20,7 +20,8 @@ impl Operations {
         output.view(ViewChange::Total(Box::new(self.total.clone())));
     }
 
-    /// Recovers an operation, after [`Self::recover_total`]. Returns the number of errors in the record.
+    /// Restores an operation from its checkpoint record. Call [`Self::recover_total`] first. Returns the number of
+    /// errors found in the record.
     pub(crate) fn recover(
         &mut self,
         now: Now,

@@ -63,7 +63,8 @@ impl Task {
         self.checks.as_mut()?.finish(now, self.spec.info(), kind, outcome)
     }
 
-    /// Returns a status with the current check results, unless too many updates are `pending`.
+    /// Returns a status with the current check results. Returns `None` and postpones the report if `pending`, the
+    /// number of the task's unacknowledged updates, is too high.
     pub(crate) fn check_update(
         &mut self,
         now: Now,

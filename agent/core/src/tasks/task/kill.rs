@@ -52,7 +52,8 @@ impl Task {
         }
     }
 
-    /// Shortens a running grace period, which counts from the first request. Returns whether the deadline moved.
+    /// Shortens the grace period of a kill in progress to `grace`, counted from the first kill request. Returns whether
+    /// the deadline became earlier.
     pub(crate) fn shorten_grace_period(&mut self, grace: Duration) -> bool {
         let Some(kill) = &mut self.kill else { return false };
         let new_ns = kill.requested.plus(grace);

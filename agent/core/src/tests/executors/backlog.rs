@@ -1,4 +1,4 @@
-//! A framework that acknowledges no updates of its executors.
+//! Tests of the limits on status updates that executors send and their framework never acknowledges.
 
 use mezzo_types::is_terminal;
 
@@ -116,7 +116,8 @@ fn full_backlogs_do_not_starve_other_frameworks() {
     assert!(!refused, "a terminal update is always accepted");
 }
 
-/// The attack: one principal's frameworks fill the backlog, which shrinks the equal share of every other framework.
+/// Simulates an attack: one principal fills the agent's memory for unacknowledged updates with several frameworks. That
+/// memory is shared equally, so each extra framework shrinks the share of the other principals' frameworks.
 #[test]
 fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
     let mut world = World::registered();
@@ -140,7 +141,8 @@ fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
     assert_eq!(fill("other", 6), 10);
 }
 
-/// The attack: a framework launches tasks that cannot run, and never acknowledges the rejections.
+/// Simulates an attack: a framework launches tasks that the agent rejects, and never acknowledges the resulting status
+/// updates, so that they pile up on the agent.
 #[test]
 fn rejection_is_sent_once_when_backlog_is_full() {
     const REFUSALS: usize = 100;

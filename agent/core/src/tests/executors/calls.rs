@@ -145,7 +145,7 @@ fn new_subscription_replaces_old_stream() {
 fn unknown_task_fields_reach_executor() {
     let mut world = World::registered();
     let mut raw = member("t").encode_to_vec();
-    // Field 900, a varint.
+    // Append a protobuf field that `TaskInfo` does not define: number 900, with the varint value 7.
     raw.extend([0xa0, 0x38, 0x07]);
     world.sequence += 1;
     world.master(master_to_agent::Message::RunTask(Box::new(RunTask {

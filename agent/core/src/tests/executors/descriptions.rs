@@ -1,4 +1,4 @@
-//! Large descriptions are checkpointed once, not with every change of state.
+//! Tests that a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` is checkpointed once, not at every state change.
 
 use super::backlog::written;
 use super::*;
@@ -26,7 +26,8 @@ fn start(info: &v1::TaskInfo, owner: v1::FrameworkInfo) -> (World, ContainerId) 
     (world, container)
 }
 
-/// Returns which of "framework", "task" and "executor" were published to the API's view with the large labels.
+/// Returns the kinds of object ("framework", "task", "executor") that the core published for the agent's HTTP API with
+/// the test's large labels intact.
 fn views_with_labels(world: &World) -> Vec<&'static str> {
     let views = world.effects.iter().filter_map(|effect| match effect {
         Effect::View(ViewChange::Framework(_, info)) => Some(("framework", &info.labels)),
@@ -39,7 +40,8 @@ fn views_with_labels(world: &World) -> Vec<&'static str> {
     kinds
 }
 
-/// The attack: a framework fills any field of its descriptions, so that their checkpoints delay other tasks.
+/// Simulates an attack: a framework makes one field of its `TaskInfo` or `FrameworkInfo` huge. Rewriting that field to
+/// the checkpoint at every state change would delay other tasks.
 #[test]
 fn command_task_writes_large_description_once() {
     let command = v1::CommandInfo { value: Some("x".repeat(LARGE)), ..Default::default() };
@@ -99,8 +101,9 @@ fn recovers_inline_description_of_previous_release() {
     }
 }
 
-/// A task whose full `TaskInfo` record is lost continues with the summary in its task record. This also covers a
-/// downgrade, because the previous release reads only the summary.
+/// A large `TaskInfo` is checkpointed in a separate record, and the task's own record holds only a summary of it. If
+/// the separate record is lost, the task keeps running with the summary. A downgrade has the same effect, because the
+/// previous release reads only the summary.
 #[test]
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());

@@ -7,7 +7,8 @@ use super::backlog::written;
 use super::*;
 use crate::LinkId;
 
-/// Number of launches that exceed a framework's memory limit, each small enough for the master.
+/// Number of launches with `LARGE` bytes of data each. One such launch fits into a message from the master, but
+/// together they exceed the agent's memory limit for one framework.
 const LAUNCHES: usize = 160;
 const LARGE: usize = 2_800_000;
 
@@ -35,7 +36,8 @@ fn registration(world: &World) -> Register {
     register.expect("the agent registers")
 }
 
-/// The attack: large tasks for an executor that never subscribes.
+/// Simulates an attack: a framework fills the agent's memory with large tasks, which stay queued because their executor
+/// never subscribes.
 #[test]
 fn memory_of_queued_tasks_is_bounded() {
     let mut world = World::registered();
@@ -60,7 +62,8 @@ fn memory_of_queued_tasks_is_bounded() {
     world.run_with(&with_data("other"), true, named("g"));
     assert!(world.transcript().contains("launch e as nobody"));
 
-    // The queued tasks arrive complete, and their data is freed afterwards.
+    // Once the executor subscribes, it receives each queued task with its full `data`. The agent then drops its own
+    // copy of that data.
     world.started(&container);
     world.subscribe(STREAM);
     world.confirm(&container, LAUNCHES as u64);
@@ -94,7 +97,8 @@ fn data_of_queued_task_survives_restart() {
     )));
 }
 
-/// The attack: a framework with large queued tasks changes its description repeatedly.
+/// Simulates an attack: a framework with large queued tasks keeps updating its `FrameworkInfo`, to make the agent
+/// rewrite the tasks' checkpoint records each time.
 #[test]
 fn changed_framework_does_not_cause_large_writes() {
     let mut world = World::registered();
@@ -107,7 +111,7 @@ fn changed_framework_does_not_cause_large_writes() {
     assert!(written(&world) < 4096, "{} bytes", written(&world));
 }
 
-/// The attack: descriptions that together exceed the master's message size limit.
+/// Simulates an attack: tasks whose `TaskInfo`s together would make the `Register` message too large for the master.
 #[test]
 fn agent_with_large_tasks_can_register() {
     let mut world = World::registered();
@@ -131,8 +135,8 @@ fn agent_with_large_tasks_can_register() {
     }));
 }
 
-/// The attack: an executor sends large updates, and the framework acknowledges them so that the backlog limit never
-/// applies.
+/// Simulates an attack: an executor sends large status updates to fill the agent's memory with each task's latest
+/// status. The framework acknowledges them, so the limit on unacknowledged updates never applies.
 #[test]
 fn acknowledged_status_is_shortened() {
     let (mut world, _) = World::with_executor();
@@ -149,8 +153,8 @@ fn acknowledged_status_is_shortened() {
     assert_eq!(world.latest("t").state(), TaskState::TaskRunning);
 }
 
-/// The attack: thousands of small tasks for one executor. A launch must not add up and checkpoint the resources of all
-/// the executor's tasks.
+/// Simulates an attack: a framework launches thousands of small tasks in one executor. Each launch must stay cheap, so
+/// it must not add up and checkpoint the resources of all the earlier tasks again.
 #[test]
 fn cost_of_launch_does_not_grow_with_executors_tasks() {
     let mut world = World::registered();

@@ -56,7 +56,8 @@ fn owner(id: &str) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
 }
 
-/// Launches an ordinary task whose framework id sorts last, and returns its description.
+/// Launches an ordinary task that an attack must not affect, and returns its `TaskInfo`. Its framework id sorts last,
+/// so the task comes last in the agent's `Register` message.
 fn launch_victim(world: &mut World) -> v1::TaskInfo {
     let victim = v1::TaskInfo { resources: vec![scalar("cpus", 1.0)], ..task("victim") };
     world.run_unchecked(&victim, owner("z"), false);
@@ -81,7 +82,9 @@ fn parents(status: &v1::TaskStatus) -> usize {
     std::iter::successors(id, |id| id.parent.as_deref()).count() - 1
 }
 
-/// The attack: the deepest container id that an executor's call can carry. A registration nests it one level deeper.
+/// Simulates an attack: an executor sends a status whose container id has as many nested parents as the protobuf depth
+/// limit allows. `Register` wraps the status in one more message, so the master could not decode it unless the agent
+/// shortens the chain of parents.
 #[test]
 fn cuts_deeply_nested_container_id() {
     let (mut world, _) = World::with_executor();
@@ -110,7 +113,8 @@ fn cuts_deeply_nested_container_id_from_earlier_release() {
     assert_eq!(update.status.as_ref().map(parents), Some(8));
 }
 
-/// Launches 300 tasks of two frameworks, which add up to 75 MB with a `padding` of 250 KB.
+/// Launches 300 tasks, split between two frameworks, and adds the resource `padding` to each task. If `padding` takes
+/// 250 KB, the tasks take 75 MB, which exceeds the master's message limit.
 fn launch_padded(world: &mut World, padding: &v1::Resource) {
     for id in 0..300 {
         let resources = vec![scalar("cpus", 0.5), padding.clone()];
@@ -129,19 +133,22 @@ fn assert_registers_despite_long_resource_name(amount: f64) {
     assert_fully_listed(&register, &victim);
 }
 
-/// The attack: an empty resource with a long name in each task.
+/// Simulates an attack: every task has a resource of amount zero with a very long name, so that the `Register` message
+/// would exceed the master's size limit.
 #[test]
 fn registers_despite_empty_resources_with_long_names() {
     assert_registers_despite_long_resource_name(0.0);
 }
 
-/// The attack: each task uses a part of a large resource, such as a reservation with long labels.
+/// Simulates an attack: every task carries a resource with a very large description, so that the `Register` message
+/// would exceed the master's size limit. Here the name is long; long reservation labels would have the same effect.
 #[test]
 fn registers_despite_large_resources() {
     assert_registers_despite_long_resource_name(1.0);
 }
 
-/// The attack: statuses that are small on the wire and large when decoded.
+/// Simulates an attack: task statuses that are small on the wire, but would exceed the master's memory limit for a
+/// decoded `Register` message.
 #[test]
 fn registers_despite_statuses_that_grow_when_decoded() {
     let mut world = World::registered();
@@ -160,8 +167,9 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     assert_eq!(world.accepted_registration().tasks.len(), 4600);
 }
 
-/// The attack: many frameworks, each with a large description and many roles. A registration may list at most 1000
-/// frameworks that the master does not know, with 20,000 roles in total. Removed frameworks count as unknown.
+/// Simulates an attack: many frameworks, each with a large `FrameworkInfo` or many roles. The master accepts a
+/// `Register` message with at most 1000 frameworks that are new to it, with 20,000 roles in total. A framework that the
+/// master has removed counts as new.
 #[test]
 fn registers_despite_many_large_frameworks() {
     for (name_bytes, roles) in [(63_000, 0), (1, 0), (1, 100)] {
@@ -180,7 +188,8 @@ fn registers_despite_many_large_frameworks() {
     }
 }
 
-/// The attack: an executor names the same ports more often than the master accepts in a registration.
+/// Simulates an attack: an executor's resources repeat the same port ranges until there are more ranges than the master
+/// accepts in a `Register` message.
 #[test]
 fn registers_despite_repeated_port_ranges() {
     let range = |at: u64| v1::value::Range { begin: 31_000 + 2 * at, end: 31_000 + 2 * at };
@@ -217,8 +226,8 @@ fn limits_number_of_tasks_per_principal() {
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
 }
 
-/// Regression test: one principal's many frameworks shrank the memory share of another principal's framework to a few
-/// tasks.
+/// Regression test: a principal with many frameworks used to shrink the memory share of another principal's framework
+/// so far that only a few tasks fit.
 #[test]
 fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
     let of = |principal: &str, id: &str| v1::FrameworkInfo {

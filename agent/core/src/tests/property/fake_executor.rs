@@ -27,7 +27,7 @@ pub(super) struct FakeExecutor {
     to_kill: Vec<String>,
 }
 
-/// All runs of the executor, and the master's view of them.
+/// A model of one executor: each of its processes so far, by container, and whether the master believes it is running.
 #[derive(Debug, Default)]
 pub(super) struct ExecutorModel {
     pub(super) runs: BTreeMap<ContainerId, FakeExecutor>,

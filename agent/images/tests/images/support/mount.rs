@@ -19,7 +19,8 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Mounts layers, bottom first, read-only.
+    /// Mounts a read-only overlay of the numbered layer directories in `layers_dir`. `layers` lists the bottom layer
+    /// first.
     pub fn overlay(layers_dir: &Path, layers: &[u64]) -> Mount {
         let mount = Mount::new();
         // An overlay without an upper directory needs two lower directories.
@@ -33,7 +34,7 @@ impl Mount {
         mount
     }
 
-    /// Mounts a new file system with 1,024 inodes.
+    /// Creates and mounts an ext4 file system of the given size, with only 1,024 inodes.
     pub fn ext4(mebibytes: u64) -> Mount {
         let mount = Mount::new();
         File::create(mount.disk()).unwrap().set_len(mebibytes << 20).unwrap();
@@ -48,7 +49,7 @@ impl Mount {
         self.directory.path().join("mount")
     }
 
-    /// Loses all unsynced data of an ext4 file system, and mounts it again.
+    /// Simulates a power loss: discards all unsynced data of this ext4 file system, and mounts it again.
     pub fn lose_power(&self) {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(self.path()));
         run(Command::new("umount").arg("--lazy").arg(self.path()));
