@@ -227,7 +227,7 @@ impl Flags {
         self.cluster_format_max.unwrap_or(NEWEST_FORMAT)
     }
 
-    /// Returns the rules for requests from browsers.
+    /// Returns the rules that protect the master's port from malicious web pages (DNS rebinding, cross-site requests).
     pub(crate) fn page_rules(&self) -> PageRules {
         let names = self.hostname.iter().chain(&self.initial_cluster);
         self.pages.rules(self.ip, names.map(String::as_str))

@@ -124,8 +124,9 @@ pub(crate) trait Log {
 /// An entry that was appended and is not committed yet.
 #[derive(Debug)]
 struct InFlight {
-    /// Position (sequence number) of the last command of the core that is complete with this entry. Committing the
-    /// entry releases the messages that wait for this position or an earlier one.
+    /// The core numbers its commands with consecutive positions. This entry and the earlier entries contain all
+    /// commands up to this position. Once the entry is committed, the messages that wait for this position or an
+    /// earlier position are sent.
     completes: Position,
     bytes: usize,
     since: Instant,
@@ -166,8 +167,8 @@ pub(crate) struct Leader<L> {
 }
 
 impl<L: Log> Leader<L> {
-    /// Creates the loop and publishes the recovered state to the view. Call this before serving, or readers
-    /// would see no weights, quotas or maintenance.
+    /// Creates the leader loop, and copies the state that was recovered from the registry to `view`, which serves
+    /// reads. Call this before serving the API, or reads would show no weights, quotas or maintenance schedule.
     ///
     /// # Errors
     /// See [`Leader::run`].
@@ -250,8 +251,12 @@ impl<L: Log> Leader<L> {
                     None => std::future::pending().await,
                 }
             };
-            // Priority order: the watchdog, which is rare; commits, which release messages; inputs; timers,
-            // which may be late without harm. All arms are cancel-safe.
+            // The arms are polled in order of priority:
+            // 1. The watchdog's heartbeat, which is rarely due and so cannot starve the other arms.
+            // 2. Notices from the log, because a commit lets waiting messages be sent.
+            // 3. Inputs.
+            // 4. Timers, which may be late without harm.
+            // All arms are cancel-safe.
             tokio::select! {
                 biased;
                 () = heartbeat.due() => {}

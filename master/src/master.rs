@@ -138,8 +138,8 @@ pub async fn run(
              listening"
         );
         let mut first = lists.clone();
-        // A completed future must not be polled again. That cannot happen to `shutdown`, because this function returns
-        // if `shutdown` completes here.
+        // `shutdown` is awaited again later, and a completed future must not be polled again. That is safe, because
+        // this function returns if `shutdown` completes here.
         tokio::select! {
             () = first.changed() => {}
             () = &mut shutdown => return Ok(()),
@@ -154,7 +154,7 @@ pub async fn run(
     let store = RegistryStore::open_up_to(&flags.work_dir, flags.format());
     let store = store.map_err(registry_error)?;
     let disk = store.store().clone();
-    // Bind the port before its address is announced or persisted.
+    // Bind the port first, so that this master never stores or announces an address on which it cannot listen.
     let address = SocketAddr::new(flags.ip, flags.port);
     let listen_error = |source| MasterError::Listen { address, source };
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;

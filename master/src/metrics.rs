@@ -96,8 +96,8 @@ pub(crate) fn register_queues(metrics: &Metrics, queues: Queues) {
     metrics.source(move |readings| {
         readings.gauge("master/event_queue_messages", queues.agents() as f64);
         readings.gauge("master/event_queue_http_requests", queues.calls() as f64);
-        // The leader loop calls the allocator directly, so the allocator has no queue. Mesos also reports this gauge
-        // under the second name, for old dashboards.
+        // The allocator's queue length is always 0, because the leader loop calls the allocator directly. Mesos reports
+        // this gauge under both names; the shorter name is for old dashboards.
         readings.gauge("allocator/mesos/event_queue_dispatches", 0.0);
         readings.gauge("allocator/event_queue_dispatches", 0.0);
     });

@@ -26,7 +26,8 @@ use crate::api::{self, Readers};
 /// The gRPC metadata key with the leader's `host:port`.
 pub(crate) const LEADER: &str = "mezzo-leader";
 
-/// Time for which a request waits for an election: much longer than an election, shorter than client timeouts.
+/// Maximum time for which a request is held while no leader is known. It is much longer than an election takes, and
+/// shorter than client timeouts.
 const ELECTION: Duration = Duration::from_secs(1);
 
 /// Current raft role of this master.
@@ -36,7 +37,7 @@ pub(crate) enum Role {
         /// The leader's address, if known.
         leader: Option<String>,
     },
-    /// The API of the current term.
+    /// This master is the leader. The router serves the API until this master loses the leadership.
     Leading(Router),
 }
 
@@ -62,11 +63,12 @@ impl Dispatcher {
         Self { role, metrics, store, copy, budget }
     }
 
-    /// Builds the router: the raft service, with this handler as the fallback.
+    /// Builds the router. Raft requests go to the raft gRPC service, and all other requests go to this dispatcher.
     pub(crate) fn router(self, inbox: Inbox) -> Router {
         let log = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
-        // Only masters pass the access checks of the raft service. Give their requests priority, because a leader that
-        // misses their messages steps down.
+        // Exempt the connections that carry raft requests from the server's limit on busy connections. Otherwise heavy
+        // client traffic could delay raft messages until the leader steps down. Other clients cannot abuse the
+        // exemption, because only masters pass the access checks of the raft service.
         let log = log.layer(map_request(async |request: Request| {
             Priority::raise(request.extensions());
             request

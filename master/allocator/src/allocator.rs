@@ -87,10 +87,10 @@ pub trait Allocator: Send {
     /// reservations and the resources charged to it count towards quotas until the agent is added or removed.
     fn await_agent(&mut self, agent: &AgentId, total: Resources);
 
-    /// Adds to the resources that `role` uses on an awaited agent.
+    /// Adds to the resources that `role` uses on an agent that has not reregistered since the master failover.
     fn charge_awaited(&mut self, agent: &AgentId, role: &str, resources: &Resources);
 
-    /// Subtracts from the resources that `role` uses on an awaited agent.
+    /// Subtracts from the resources that `role` uses on an agent that has not reregistered since the master failover.
     fn recover_awaited(&mut self, agent: &AgentId, role: &str, resources: &Resources);
 
     /// Counts resources as allocated although `allocate` did not return them, for example for a task that an agent

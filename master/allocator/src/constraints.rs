@@ -20,9 +20,8 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Converts the size of compiled regular expressions into work, which is limited per allocation pass. One unit of work
-/// is the check whether one agent can be offered to one framework. Matching expressions of this many bytes takes about
-/// as long.
+/// Matching this many bytes of compiled regular expressions takes about as long as one basic check of whether an agent
+/// can be offered to a framework. It therefore counts as one check towards the work limit of an allocation pass.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -103,8 +102,9 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.left() })
     }
 
-    /// Returns the extra work of matching the constraints against one agent. One unit of work is the check whether one
-    /// agent can be offered to a framework that has no constraints.
+    /// Returns the cost of matching the constraints against one agent, which counts towards the work limit of an
+    /// allocation pass. A cost of 1 equals checking whether one agent can be offered to a framework without
+    /// constraints.
     pub fn extra_work(&self) -> usize {
         self.groups.iter().map(Vec::len).sum::<usize>() + self.expression_bytes / CHECK_BYTES
     }
@@ -152,7 +152,8 @@ fn predicate(
 enum Found<'a> {
     Nothing,
     Text(&'a str),
-    /// A scalar or range attribute. As in Mesos, it satisfies every text predicate.
+    /// A scalar or range attribute. As in Mesos, it satisfies every constraint that compares text or matches a regular
+    /// expression, even a negated one.
     Other,
 }
 

@@ -117,7 +117,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Adds the agent to the work queue if it has resources to offer.
+    /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation pass.
     fn mark(&mut self, now: Now, agent: AgentNo) {
         self.work_queue.add(agent);
         self.schedule(now);
@@ -138,8 +138,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Reacts to changes in quota consumption. Roles that are below their limit again are queued for offers, and roles
-    /// that reached their limit are taken off the queue. The allocation order is updated as well.
+    /// Updates the work queue and the allocation order after quota consumption changed. Roles that are below their
+    /// quota limit again are queued for offers. Roles that reached their limit are taken off the queue.
     fn follow_quotas(&mut self) {
         for role in self.quotas.relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
@@ -177,8 +177,9 @@ impl HierarchicalAllocator {
         self.due.get_or_insert(now.mono_ns.max(earliest));
     }
 
-    /// Recomputes whether the agent is active and has enough free resources for an offer. Call this after its
-    /// resources, its state or the minimum offer size changed.
+    /// Recomputes whether the agent can be offered: it must be active and have enough free resources. Also updates the
+    /// cluster-wide sum of free resources that quotas use. Call this after the agent's resources, its state or the
+    /// minimum offer size changed.
     fn reindex(&mut self, number: AgentNo) {
         let Some(agent) = self.agents.get_mut(number) else { return };
         let free = if agent.active { agent.left().open.clone() } else { Amounts::default() };
@@ -309,7 +310,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Updates the agent's free resources after any number of calls to `hold`.
+    /// Recomputes the agent's free resources. `hold` records an allocation without doing that, so call this once after
+    /// a series of `hold` calls.
     fn update_free(&mut self, number: AgentNo) {
         if let Some(agent) = self.agents.get_mut(number) {
             agent.recompute();

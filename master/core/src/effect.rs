@@ -34,7 +34,8 @@ pub enum Effect {
     View(Box<ViewChange>),
     /// Write a record to the audit log.
     Audit(Box<Decision>),
-    /// Stop leading and exit with this reason, because continuing would exceed a safety limit.
+    /// Stop leading and exit with this error message. Used when too many agents did not reregister after a failover to
+    /// safely mark them all unreachable.
     Halt(String),
 }
 

@@ -11,7 +11,8 @@ use crate::master::Master;
 
 /// Limits how far an unknown agent or framework id may advance the counter from which ids are issued. The master moves
 /// the counter past the number in such an id, so without a limit one forged id could exhaust the counter. The number
-/// may be this far ahead of the counter, or as high as [`number_of_clock`].
+/// must be less than this far ahead of the counter, or below the Unix time in milliseconds ([`number_of_clock`]), from
+/// which the counter restarts after a restore.
 const SKIPPED_MAX: u64 = 1 << 20;
 
 /// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's
@@ -117,8 +118,9 @@ impl Master {
     }
 }
 
-/// Returns the lowest number that marks an agent or framework id as forged. `next` is the id counter. The result is
-/// higher than `next`, because genuine ids can be above the counter if the registry was restored from an older backup.
+/// Returns the limit for the number at the end of an agent or framework id: an id at or above the limit counts as
+/// forged. `next` is the next number that the master would issue. The limit is higher than `next`, because after a
+/// restore from an older backup, genuine ids can be above `next`.
 fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }

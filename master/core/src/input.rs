@@ -69,8 +69,9 @@ pub enum Input {
         operation: Box<v1::offer::Operation>,
         principal: Option<String>,
     },
-    /// A request to explain the allocation for a framework, role or agent.
+    /// A request from `mezzo explain`: why a framework or role does or does not get offers, or why an agent is or is
+    /// not offered.
     Explain { request: RequestId, subject: Subject },
-    /// An operator changes roles, machines, agents or masters.
+    /// An operator changes weights, quotas, the maintenance schedule, the state of an agent, or the set of masters.
     Command { request: RequestId, command: Box<OperatorCommand> },
 }

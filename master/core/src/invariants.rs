@@ -91,8 +91,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that each operation is listed by its agent, at the right position. Also checks that an agent's pending
-    /// operations do not change the quantities of its resources.
+    /// Checks that each operation is in its agent's list, under the operation's sequence number. Also checks that an
+    /// agent's pending operations do not change the quantities of its resources.
     fn operations_add_up(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-operation-lost", detail });
         for operation in self.operations.iter() {

@@ -2,11 +2,11 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | here | explanations, kills and teardowns |
-//! | `command` | decisions about roles, machines and agents |
+//! | here | `mezzo explain`, killing a task and tearing down a framework |
+//! | `command` | the operator commands that change roles, machines, agents and masters |
 //! | `weights`, `quota` | settings of roles |
 //! | `maintenance` | the schedule of machines that will be down |
-//! | `masters` | the masters of the cluster and the format of what they replicate |
+//! | `masters` | the masters of the cluster and the version of the registry format |
 
 mod command;
 mod maintenance;

@@ -11,8 +11,9 @@ use mezzo_types::Position;
 use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// Effects that the I/O layer has not fetched yet. The n-th `Persist` effect has log position n. Only this module adds
-/// effects, so that the count stays correct.
+/// Queue of effects (messages, log writes and so on) that the I/O layer has yet to carry out. The n-th `Persist` effect
+/// has log position n. Only this module adds effects, so that `position` always equals the number of `Persist` effects
+/// added.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     effects: VecDeque<Effect>,

@@ -155,7 +155,8 @@ mod tests {
 
     use super::*;
 
-    /// Takes minutes if each removal scans the tasks of all frameworks.
+    /// Also guards performance: this test would take minutes if removing a framework scanned the tasks of all
+    /// frameworks.
     #[test]
     fn removes_only_the_tasks_of_a_removed_framework() {
         let mut registry = Registry::default();

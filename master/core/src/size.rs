@@ -30,7 +30,8 @@ pub(crate) const FRAMEWORK_INFO_BYTES_MAX: usize = 64 << 10;
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
+/// Maximum length of a user name or a principal. The length matters because these names are copied into tasks and audit
+/// log entries.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Maximum length of an id or UUID in a status that an agent reports.

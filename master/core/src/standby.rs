@@ -106,7 +106,8 @@ impl Standby {
         }
     }
 
-    /// Returns the next view change. A standby produces no other effects.
+    /// Returns the next update for the API view (the copy of the state that serves reads). A standby produces no other
+    /// effects.
     pub fn poll_view(&mut self) -> Option<ViewChange> {
         match self.master.poll_effect()? {
             Effect::View(change) => Some(*change),
@@ -195,7 +196,8 @@ impl Standby {
             return;
         }
         let unreachable = record.state() == agent_record::State::Unreachable;
-        // Earlier releases stored the full info of unreachable agents.
+        // For an unreachable agent, keep only the id, hostname and port. Records written by earlier releases still
+        // contain the full `AgentInfo`.
         let info = if unreachable { identity(&info) } else { info };
         let configured = Resources::from_proto(&info.resources).unwrap_or_default();
         let total =

@@ -46,8 +46,8 @@ impl PartialEq for Count {
 
 impl Eq for Count {}
 
-/// Call counters of one principal's frameworks. Copies of [`Statistics`] share them, to avoid copying a string per
-/// principal after every round of the event loop.
+/// Numbers of scheduler calls from one principal's frameworks. All clones of [`Statistics`] share these counters, so
+/// the clone made after each iteration of the event loop need not copy the map of principals.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct MessageCounts {
     received: Count,
@@ -143,7 +143,8 @@ pub struct Statistics {
     /// small, because few combinations occur.
     pub endings: Arc<BTreeMap<Ending, Arc<Count>>>,
     pub operations: Arc<OperationCounts>,
-    /// Counters of frameworks that subscribed to this leader, including completed frameworks that are still listed.
+    /// Counters of frameworks that subscribed to this leader. The counters of a completed framework are kept while the
+    /// API still lists that framework.
     pub frameworks: Arc<BTreeMap<FrameworkId, Arc<FrameworkCounts>>>,
     /// Call counters of each principal that has a known framework.
     pub messages: Arc<BTreeMap<String, Arc<MessageCounts>>>,
@@ -180,7 +181,8 @@ impl Statistics {
         }
     }
 
-    /// Drops the counters of a completed framework that is no longer listed.
+    /// Drops the counters of a completed framework. The API lists only the most recently completed frameworks, so older
+    /// counters are not needed.
     pub(crate) fn forget_framework(&mut self, id: &FrameworkId) {
         if self.frameworks.contains_key(id) {
             Arc::make_mut(&mut self.frameworks).remove(id);

@@ -25,9 +25,10 @@ pub(crate) enum Timer {
     RegistryGc,
     /// The offer timeout expired.
     OfferTimeout(OfferId),
-    /// A framework's filter for inverse offers of the agent has expired.
+    /// The period (`refuse_seconds`) during which the framework gets no new inverse offer for this agent has ended.
     InverseOffer(AgentId, FrameworkId),
-    /// The next call queued for this rate limit is due.
+    /// A rate limit (`--rate-limits`) allows the next framework call in its queue to run. The number is the index of
+    /// that rate limit.
     Throttle(usize),
 }
 

@@ -37,7 +37,8 @@ impl RequestKind {
         }
     }
 
-    /// Refuses callers that are not known to be trusted.
+    /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
+    /// other callers.
     fn check(self, caller: Owner, trusted: TrustedUsers) -> Result<(), String> {
         let caller = match caller {
             Owner::User(user) if trusted.contains(user) => return Ok(()),

@@ -69,7 +69,7 @@ struct Outgoing {
     rejection: oneshot::Receiver<Status>,
     principal: Option<String>,
     keys: AgentKeys,
-    /// Guard of the agent's token key, which is removed when this stream is dropped.
+    /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream removes the key.
     key: Option<SharedKey>,
 }
 
@@ -117,7 +117,8 @@ async fn forward(messages: &mut Messages, sender: &LinkSender) -> Result<(), Sta
         // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
         let size = decoded_size::<AgentToMaster>(&bytes).map_err(|error| refusal(&error))?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
-        // Decode from a slice, so that the message's fields do not keep all of `bytes` in memory.
+        // Decode from a `&[u8]`, which copies the fields. Decoding from `Bytes` would let a small field share the
+        // buffer and keep all of `bytes` in memory.
         let decoded = AgentToMaster::decode(&bytes[..]);
         let message = decoded.map_err(|error| refusal(&error.into()))?;
         sender.send(message, memory).await.map_err(unavailable)?;
@@ -125,7 +126,8 @@ async fn forward(messages: &mut Messages, sender: &LinkSender) -> Result<(), Sta
     Ok(())
 }
 
-/// Returns whether a message was malformed, too large or too slow. Other errors mean that the connection broke.
+/// Returns whether the error means that an agent's message was malformed, was too large, or took too long to arrive.
+/// Other errors mean that the connection broke.
 fn is_unreadable(status: &Status) -> bool {
     matches!(
         status.code(),

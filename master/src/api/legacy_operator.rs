@@ -170,20 +170,22 @@ fn object<M: JsonMessage>(what: &str, body: &Bytes) -> Result<M, Response> {
     json::from_slice(body).map_err(|error| malformed(what, &error))
 }
 
-/// Parses a JSON array as the only field of a message.
+/// Parses `body`, a JSON array, into a message of type `M` in which only `field` is set, to that array.
 fn array<M: JsonMessage>(field: &str, what: &str, body: &Bytes) -> Result<M, Response> {
     with_array("", field, what, body)
 }
 
-/// Parses a message that has a JSON array in `field`. `members` is the JSON of the other fields, each followed by a comma.
+/// Parses a message of type `M` whose field `field` has the JSON array `array` as its value. `members` is the JSON of
+/// the message's other fields, each followed by a comma. `what` names the array in errors.
 pub(super) fn with_array<M: JsonMessage>(
     members: &str,
     field: &str,
     what: &str,
     array: &[u8],
 ) -> Result<M, Response> {
-    // Check that the text is a valid JSON array first, so that it cannot inject other fields into the message. Discard
-    // the elements in this pass, because only `json::from_slice` limits the memory that they take.
+    // The text of `array` is pasted into a JSON object below. Check first that it is exactly one JSON array, so that it
+    // cannot inject other fields. This check discards the elements, because `serde_json` has no memory limit; the
+    // `json::from_slice` below has one.
     serde_json::from_slice::<Vec<IgnoredAny>>(array).map_err(|error| malformed(what, &error))?;
     let text = [format!("{{{members}\"{field}\":").as_bytes(), array, b"}"].concat();
     json::from_slice(&text).map_err(|error| malformed(what, &error))

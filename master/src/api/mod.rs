@@ -97,8 +97,10 @@ impl Context {
     }
 }
 
-/// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP bodies. `charge`
-/// reserves the memory of `bytes`; it is empty for a message of a stream, because the stream keeps its last message charged.
+/// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP bodies.
+///
+/// `charge` is the reservation for `bytes` in the request memory budget. Pass an empty `charge` for a message from a
+/// gRPC stream, because the stream itself holds the reservation for its latest message.
 async fn parse_message<T: Send + 'static>(
     bytes: Bytes,
     charge: Charge,

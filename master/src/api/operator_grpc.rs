@@ -68,8 +68,8 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        // Truncate the id before encoding it: the audit log keeps only its beginning, and JSON escapes can make it six
-        // times as long.
+        // Truncate the task id before converting it to JSON, because escaping can make a huge id six times as long. The
+        // audit log would keep only the beginning anyway.
         let logged = v1::TaskId { value: task.value.chars().take(1000).collect() };
         let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&logged)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);

@@ -1,5 +1,5 @@
-//! Wraps tonic's generated operator service and overrides three methods. They send large responses and events
-//! as cached bytes instead of encoding them for each caller.
+//! Wraps tonic's generated operator service and overrides the methods `Invoke`, `List` and `Subscribe`. The overrides
+//! send large responses and events as cached bytes instead of encoding them for each caller.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -186,9 +186,9 @@ impl ServerStreamingService<Bytes> for List {
             let make =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.make(make).await.map_err(failed)?;
-            // The response stays in memory until the client has read it, so count it against the memory budget. Count
-            // only the chunks that were encoded for this response alone, not those shared with the view's cache. A
-            // client with restricted permissions needs such chunks, because its response is filtered.
+            // The response stays in memory until the client has read it, so count it against the memory budget. Most
+            // chunks are shared with the view's cache and take no extra memory. Count only the unshared chunks, such as
+            // those that were filtered for a client with restricted permissions.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
@@ -268,7 +268,8 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a principal without permissions occupies all threads of the runtime with large messages.
+    /// Large calls must not be decoded on the async runtime's threads. Otherwise even a principal without permissions
+    /// could occupy all of these threads by sending large messages.
     #[test]
     fn decodes_large_call_on_blocking_thread() {
         let framework_id = FrameworkId { value: "f".repeat(2 << 20) };

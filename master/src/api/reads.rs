@@ -28,8 +28,8 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
     })
 }
 
-/// Reduces a state read or SUBSCRIBE to its type. These calls use no other field, and no budget counts them while they
-/// wait for their turn.
+/// Drops all fields except `type` from a state read or SUBSCRIBE, which use no other field. These calls may wait in a
+/// queue without counting against the memory budget, so a client could otherwise use up memory by padding them.
 pub(super) fn without_unused_fields(call: Call) -> Call {
     match read_of(&call).is_some() || call.r#type() == Type::Subscribe {
         true => Call { r#type: call.r#type, ..Call::default() },
@@ -75,8 +75,9 @@ async fn subscribe(
     encoding: Encoding,
 ) -> Result<Response, Response> {
     let (watch, mut first) = begin(context, caller.clone(), encoding).await?;
-    // A caller with restricted permissions gets its own copy of the state, which stays in memory until it has been
-    // read.
+    // The first event contains the cluster state. For a caller with restricted permissions, that is a filtered copy,
+    // which is not shared and stays in memory until the caller has read it. Count the unshared chunks towards the
+    // connection's memory usage.
     let own = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
     let first_memory = AnswerMemory::count(extensions, own);
     let heartbeat = heartbeat(encoding);
@@ -89,13 +90,14 @@ async fn subscribe(
     Ok((StatusCode::OK, headers, Body::from_stream(stream)).into_response())
 }
 
-/// The events of one subscriber. Several clients handle an event only when the next event begins, so a
-/// heartbeat follows SUBSCRIBED (as in Mesos) and each burst.
+/// The event stream of one operator API subscriber. Some client libraries handle an event only when the next event
+/// begins. To spare them that delay, a heartbeat is sent after SUBSCRIBED (as in Mesos) and after each burst of events.
 struct Events {
     watch: Watch,
     pieces: std::vec::IntoIter<Bytes>,
     heartbeat: Bytes,
-    /// Counts the SUBSCRIBED event towards the memory of the connection, until its last chunk has been sent.
+    /// Counts the size of the SUBSCRIBED event, which contains the whole cluster state, towards the connection's memory
+    /// usage. Dropped once the event's last chunk has been sent.
     first_memory: Option<Counted>,
 }
 

@@ -27,8 +27,8 @@ const CALLS_MAX: usize = 256;
 /// rejected. A single call that is larger than the limit waits until the client's other calls have finished, and then
 /// runs alone.
 const CALLS_KIB: u32 = 2048;
-/// Maximum length of the message in a call's result. Errors can repeat fields of the call, and a client can leave
-/// [`CALLS_MAX`] results unread.
+/// Maximum length of the error message in a call's result. Without it, unread results could take a lot of memory: an
+/// error can quote huge fields of the call, and a client can leave [`CALLS_MAX`] results unread.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Clone)]
@@ -84,9 +84,10 @@ impl Api {
 struct Pending {
     seq: u64,
     begun: PendingRequest,
-    /// Holds the call's share of the request budget, and of [`CALLS_KIB`].
+    /// Keeps the call's memory reserved in the global request budget (through the `Handle`) and in the client's own
+    /// limit, [`CALLS_KIB`] (through the permit).
     held: (Handle, OwnedSemaphorePermit),
-    /// The place of the result among the client's unread results.
+    /// Capacity that is reserved for this call's result in the channel of results to the client.
     slot: mpsc::OwnedPermit<CallResult>,
 }
 
@@ -119,8 +120,8 @@ fn responses(
     Box::pin(merged)
 }
 
-/// Reads calls until the client closes its half of the stream or the subscription has `ended`. The response
-/// stream stays open, so a client may just listen.
+/// Reads calls until the client closes its half of the stream, or until `ended` signals the end of the subscription. A
+/// client that closes its half still receives events, because the response stream stays open.
 async fn read_calls(
     mut calls: Messages,
     api: Api,
@@ -133,8 +134,8 @@ async fn read_calls(
     let (pending, queued) = mpsc::channel::<Pending>(CALLS_MAX);
     tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, Pending::finish));
     loop {
-        // Return the last call's memory to the budget, and only then wait for a client that has too many unread
-        // results.
+        // Release the memory budget of the previous call before reserving a slot for the next result. Reserving blocks
+        // while the client has too many unread results, so the client could otherwise hold that memory indefinitely.
         calls.release();
         let Ok(slot) = results.clone().reserve_owned().await else { return };
         // Both arms are cancel-safe: a partly read message stays in `calls`.

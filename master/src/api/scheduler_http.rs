@@ -229,7 +229,8 @@ mod tests {
         }
     }
 
-    /// Regression test: one byte of `data` kept a request in memory that was padded to 64 MiB with unknown fields.
+    /// Regression test: the decoded `data` field shared the request's buffer. A single byte of `data` could therefore
+    /// keep a whole request in memory, even a request that was padded to 64 MiB with unknown fields.
     #[test]
     fn decoded_call_does_not_keep_request_in_memory() {
         let request = Bytes::from(accept(vec![7]).encode_to_vec());

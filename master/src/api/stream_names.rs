@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use mezzo_master_core::{Refusal, StreamId};
 
-/// Open subscriptions by name. The lock is held for one look-up only.
+/// Open subscriptions by their `Mesos-Stream-Id`, which this module calls the stream's name. The lock is held for one
+/// look-up only.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StreamNames {
     open: Arc<Mutex<HashMap<String, Named>>>,
@@ -27,10 +28,11 @@ impl StreamNames {
         name
     }
 
-    /// Looks up a stream by name. An unknown name gives id 0, which matches no stream.
+    /// Looks up a stream by its `Mesos-Stream-Id`. An unknown name gives id 0, which matches no stream.
     ///
     /// # Errors
-    /// Another principal opened the stream. As in Mesos, knowing the name does not grant access to a framework.
+    /// Another principal opened the stream. As in Mesos, knowing a framework's `Mesos-Stream-Id` is not enough to make
+    /// calls as that framework.
     pub(crate) fn find(&self, name: &str, principal: Option<&str>) -> Result<StreamId, Refusal> {
         let open = self.lock();
         let Some(named) = open.get(name) else { return Ok(StreamId(0)) };

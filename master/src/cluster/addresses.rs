@@ -45,7 +45,7 @@ struct Known {
 }
 
 impl Masters {
-    /// Starts with the masters that were known at startup.
+    /// Creates the list of masters, and fills it with the masters in `node.founded`, which were known at startup.
     pub(crate) fn new(
         peers: Peers,
         identity: Identity,

@@ -50,7 +50,8 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     successors.max_by_key(|peer| peer.matched).map(|successor| Step::HandOver(successor.node_id))
 }
 
-/// Reconciles the membership while this master leads. Runs until it is aborted.
+/// Adds and removes raft members so that they match the masters in the registry. Runs on the leader until the task is
+/// aborted.
 pub(crate) async fn keep(masters: Masters, membership: MembershipRequests) {
     loop {
         let wanted = masters.all().into_keys().collect();

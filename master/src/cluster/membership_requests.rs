@@ -10,8 +10,9 @@ use tokio::sync::{Notify, oneshot, watch};
 /// First token for membership and leadership requests. A token is the number by which the replicated log reports the
 /// outcome of a request. Appends and reads use lower tokens, so the two ranges never collide.
 const FIRST: u64 = 1 << 63;
-/// Maximum number of requests that wait to hear whether raft rejected them. When the limit is reached, all of them are
-/// forgotten. That is safe, because only one request is in progress at a time, so the earlier requests are obsolete.
+/// Maximum number of entries in `Shared::waiting`, which holds a reply channel for each request in case raft rejects
+/// it. Successful requests leave their entries behind, so the map is cleared at this limit. That is safe, because only
+/// one request is in progress at a time, so the earlier entries are obsolete.
 const WAITING_MAX: usize = 64;
 
 /// Sends requests to the raft group. Clones are cheap and share their state.
@@ -28,8 +29,8 @@ struct Shared {
     changed: Notify,
 }
 
-/// A channel that receives the reason if raft rejects a membership or leadership request. Success is not reported: the
-/// channel then just closes when the request is forgotten.
+/// A channel that receives the reason if raft rejects a membership or leadership request. If the request succeeds, the
+/// channel receives nothing, and closes later when old requests are cleaned up.
 pub(crate) type Refused = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {

@@ -98,8 +98,8 @@ async fn compete(
                 Err(_) => break,
             },
             () = contender.turn() => {
-                // Tell the contender first. The election may be lost so quickly that the `leadership` watch never shows
-                // the campaign.
+                // Report the campaign to `contender` directly instead of relying on the `leadership` watch. The
+                // election may be lost so quickly that the watch never shows this master as a candidate.
                 contender.raft(RaftView::Campaigning);
                 if let Err(error) = membership.campaign() {
                     tracing::warn!(%error, "could not start an election");

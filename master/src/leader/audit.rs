@@ -15,8 +15,8 @@ use prost::Message as _;
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, Audited>,
-    /// Streams in `subscribing` that have closed. Their records stay until `settled`, because the core's pending
-    /// effects may still show whether the SUBSCRIBE succeeded.
+    /// Streams in `subscribing` that have closed. Their audit records are kept until `settled` is called, because the
+    /// core's pending effects may still show whether the SUBSCRIBE succeeded.
     closed: Vec<StreamId>,
 }
 
@@ -50,7 +50,8 @@ impl Audit {
         }
     }
 
-    /// Forgets the subscriptions whose streams have closed. Call this after all pending effects of the core.
+    /// Forgets the SUBSCRIBE calls whose streams have closed. Call this only after all pending effects of the core have
+    /// been passed to `effect`, because they may still show whether such a call succeeded.
     pub(crate) fn settled(&mut self) {
         for stream in self.closed.drain(..) {
             self.subscribing.remove(&stream);
@@ -105,7 +106,9 @@ fn launched(message: &MasterToAgent) {
 mod tests {
     use super::*;
 
-    /// Regression test: a refused framework that disconnected at once was logged as interrupted, without a rate limit.
+    /// Regression test: if a framework disconnected right after sending a SUBSCRIBE that was refused, the audit log
+    /// recorded the call as interrupted instead of refused. Lines about interrupted calls are not rate-limited, so the
+    /// framework could flood the log.
     #[test]
     fn closed_subscription_waits_for_its_outcome() {
         let (mut audit, stream) = (Audit::default(), StreamId(1));

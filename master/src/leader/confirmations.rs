@@ -28,8 +28,9 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// The last log position whose changes the view showed when this group of readers was formed. The readers may have
-    /// seen those changes, so they wait until that position is committed.
+    /// The latest log position in the view (the copy of the cluster state that serves reads) when this group of readers
+    /// was formed. The readers may have seen uncommitted changes up to that position, so they wait until it is
+    /// committed.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,

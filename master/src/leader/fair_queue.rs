@@ -130,8 +130,9 @@ mod tests {
         }
         (0..3000).for_each(|number| fair_queue.push("new", number));
         (0..2).for_each(|number| fair_queue.push("greedy", number));
-        // The caller "new" does not start with zero used time, but with the used time of the caller that was served
-        // last. "greedy" therefore gets its next turn after "new" has used one second.
+        // The queue serves the caller that has used the least processing time. The total of "new" does not start at
+        // zero, but at the total of the caller that was served last. So "greedy" gets another turn once "new" has used
+        // one second, which is 1000 messages.
         assert_eq!(
             take(&mut fair_queue, 1100).iter().filter(|caller| **caller == "greedy").count(),
             1

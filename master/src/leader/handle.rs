@@ -17,22 +17,24 @@ use crate::api::stream_names::StreamNames;
 use crate::leader::inbox::Inbox;
 use crate::leader::queue::{self, QueueLimits, queue};
 
-/// Limits of a framework's event queue; a slower framework is disconnected with an error. RECONCILE can queue
-/// 100,000 updates at once.
+/// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows is disconnected with
+/// an error. The limits are high because a single RECONCILE can queue 100,000 updates.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
-/// Limits of an agent's message queue. The queue must hold the launches of more than one full-size ACCEPT.
+/// Limits of an agent's message queue. One ACCEPT of the maximum size can queue tens of thousands of task launches at
+/// once, and the queue must have room for more than that.
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes: 64 << 20 };
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
 /// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents wait.
 const AGENT_INPUT_BYTES_MAX: u32 = 512 << 20;
 
-/// A message to the leader loop: an input for the core, a reply channel, or both. `charge` reserves the memory of
-/// the input in the request budget, also after the caller has disconnected.
+/// A message to the leader loop: an input for the core, a reply channel, or both. Where a variant has a `charge` field,
+/// it keeps the input's memory reserved in the request budget while the message is queued, even if the caller
+/// disconnects.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
-    /// A message of an agent, with its share of [`AGENT_INPUT_BYTES_MAX`].
+    /// A message from an agent. `memory` counts its size towards [`AGENT_INPUT_BYTES_MAX`] until it is dropped.
     Agent {
         input: Input,
         memory: OwnedSemaphorePermit,
@@ -124,8 +126,8 @@ impl Handle {
         (Self { calls, agents, agent_memory, in_turn, next_id, names, charge: None }, inbox)
     }
 
-    /// Returns a handle for one call, whose memory `charge` reserves. The reservation lasts until the handle is dropped
-    /// and the leader loop has handled the call.
+    /// Returns a handle with which to send one call. `charge` is that call's reservation in the request memory budget.
+    /// The reservation lasts until the handle is dropped and the leader loop has handled the call.
     pub(crate) fn charged(&self, charge: Charge) -> Self {
         Self { charge: Some(Arc::new(charge)), ..self.clone() }
     }
@@ -168,7 +170,8 @@ impl Handle {
         call: Call,
         task_infos: Vec<Bytes>,
     ) -> Result<Result<Answer, Refusal>, Gone> {
-        // An unknown name maps to an id that matches no stream, so the core reports a wrong stream id.
+        // An unknown `Mesos-Stream-Id` is not an error here. It maps to an id that matches no stream, and the core then
+        // rejects the call for its wrong stream id.
         let stream = match name.map(|name| self.names.find(name, principal)).transpose() {
             Ok(stream) => stream,
             Err(refusal) => return Ok(Err(refusal)),
@@ -250,8 +253,8 @@ impl Handle {
         self.request(|request| Input::Explain { request, subject }).await
     }
 
-    /// Waits until the visible state is committed and the leadership is confirmed. Call this after a read and
-    /// before responding.
+    /// Makes a read linearizable: waits until all changes that the read may have seen are committed, and until a quorum
+    /// has confirmed that this master still leads. Call this after reading the state and before responding.
     pub(crate) async fn confirm(&self) -> Result<(), Gone> {
         let (answer, confirmed) = oneshot::channel();
         self.calls.send(Message::Confirm(answer)).await.map_err(|_| Gone)?;
@@ -295,7 +298,8 @@ impl Handle {
     fn send_later(inbox: &mpsc::Sender<Message>, input: Input) {
         let inbox = inbox.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            // If the loop has ended, there is nothing left to close.
+            // The input reports a closed stream or link. Ignore a send error: it means that the leader loop has ended,
+            // so the report is no longer needed.
             runtime.spawn(async move { inbox.send(Message::Input(input)).await.ok() });
         }
     }

@@ -15,8 +15,9 @@ use tokio::sync::mpsc;
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
 
-/// Maximum memory of one caller's waiting calls, in addition to the large calls that the request budget counts. A call
-/// stays queued if its client disconnects, so the number of connections does not limit the number of calls.
+/// Maximum memory of one caller's waiting calls. Large calls do not count here, because the global request memory
+/// budget limits them. The limit on connections is not enough to bound this memory, because a call stays queued after
+/// its client disconnects.
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;
@@ -75,7 +76,8 @@ impl Inbox {
         if let Some(message) = self.try_recv() {
             return Some(message);
         }
-        // Both channels close at the same time, when the last `Handle` is dropped.
+        // Either arm may return `None` without checking the other channel, because both channels close at the same
+        // time: when the last `Handle` is dropped.
         tokio::select! {
             message = self.calls.recv() => {
                 self.file(message?);
@@ -175,7 +177,8 @@ impl Inbox {
     }
 }
 
-/// Returns the memory that a message adds to its caller's waiting calls; 0 for a message that must not be refused.
+/// Returns the number of bytes that a message counts towards its caller's limit, `CALLER_BYTES_MAX`. Returns 0 for the
+/// kinds of message that must never be refused.
 fn bytes_of(message: &Message) -> usize {
     match message {
         Message::Request { charge, .. } | Message::Stream { charge, .. } => {
@@ -185,7 +188,8 @@ fn bytes_of(message: &Message) -> usize {
     }
 }
 
-/// Answers a request with 503. The stream of a SUBSCRIBE ends when its message is dropped, and the framework retries.
+/// Rejects a message whose caller has too many waiting calls. A request gets HTTP 503. A SUBSCRIBE is just dropped,
+/// which closes its event stream, so the framework retries.
 fn refuse(message: Message) {
     if let Message::Request { answer, .. } = message {
         let reason = "too many calls of this principal are waiting; try again".to_owned();

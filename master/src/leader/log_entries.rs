@@ -1,8 +1,8 @@
 //! Batches the core's commands into entries that fit the replicated log.
 //!
-//! Commands that arrive together share an entry, up to a size limit. A long list of tasks or operations is
-//! split into several commands. A single record that is too large is rejected, which affects only the messages
-//! that depend on it.
+//! Commands that arrive together share an entry, up to a size limit. A command with a long list of tasks or operations
+//! is split into several commands. A command that is too large and cannot be split is rejected. The outgoing messages
+//! that wait for that command are then not sent, but the master keeps leading.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -45,8 +45,9 @@ pub(crate) struct TooLarge {
 struct Waiting {
     command: Command,
     bytes: usize,
-    /// Position (sequence number) of the last command of the core that is completely in the log once this command is
-    /// appended. If a large command was split, only its last part has that command's own position.
+    /// The core numbers its commands with consecutive positions. Once this command is appended, all commands up to this
+    /// position are completely in the log. If a large command was split, only its last part completes the position of
+    /// that command.
     completes: Position,
 }
 

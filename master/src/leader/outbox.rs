@@ -12,10 +12,12 @@ use mezzo_types::Position;
 pub(crate) enum Destination {
     Stream(StreamId),
     Link(LinkId),
-    /// A second queue to an agent, for acknowledgements of status updates that must wait until their task's removal
-    /// from the registry is committed. The master delays such removals to batch them, so in the normal queue these
-    /// acknowledgements would hold up other messages. A later task launch cannot overtake an acknowledgement, because
-    /// the launch waits for a later log position.
+    /// A second queue to an agent, for acknowledgements of terminal status updates. Such an acknowledgement is sent
+    /// only after the task's removal from the registry is committed. The master delays removals to batch them, so in
+    /// the normal queue the acknowledgement would hold up the messages behind it.
+    ///
+    /// The second queue does not let a later task launch overtake the acknowledgement, because the launch waits for a
+    /// later log position.
     Removals(LinkId),
     Request(RequestId),
 }

@@ -37,8 +37,8 @@ struct Shared<M> {
 
 #[derive(Debug)]
 struct Waiting<M> {
-    /// The messages with their sizes. They are boxed because an inline message takes kilobytes, and each of tens of
-    /// thousands of queues keeps unused slots.
+    /// The messages with their sizes in bytes. A message struct takes kilobytes, so it is boxed to keep the slots of
+    /// the `VecDeque` small. Otherwise the unused slots of tens of thousands of queues would waste memory.
     messages: VecDeque<(usize, Box<M>)>,
     bytes: usize,
     /// True once the sender or the receiver has been dropped.
@@ -60,7 +60,6 @@ impl QueueLimits {
     }
 }
 
-/// Makes a queue.
 pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
     let waiting = Waiting { messages: VecDeque::new(), bytes: 0, closed: false };
     let shared = Arc::new(Shared { waiting: Mutex::new(waiting), changed: Notify::new() });
@@ -68,8 +67,8 @@ pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
 }
 
 impl<M> Sender<M> {
-    /// Queues a message of size `bytes`. Discards it if the peer has disconnected, which the loop learns
-    /// separately.
+    /// Queues a message of size `bytes`. If the peer has disconnected, discards the message and returns `Ok`: the
+    /// leader loop learns of the disconnect through a separate input.
     pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), Full> {
         let mut waiting = self.shared.lock();
         if waiting.closed {

@@ -26,8 +26,9 @@ fn may_be_dropped(event: &Event) -> bool {
     event.message.is_some() || update.is_some_and(|update| update.status.uuid.is_some())
 }
 
-/// Default message size limit of gRPC clients, minus the five bytes that `ConnectResponse` adds to an event. A larger
-/// event would end their subscription, and agents could send such events repeatedly.
+/// Maximum encoded size of an event: the default message size limit of gRPC clients, minus the five bytes that
+/// `ConnectResponse` adds. A client ends its subscription if it receives a larger event. Without this limit, an agent
+/// could disconnect a framework again and again by sending huge status updates.
 const EVENT_BYTES_MAX: usize = (4 << 20) - 5;
 
 /// Length to which `TaskStatus.message` is truncated if the status update is too large to send.
@@ -48,7 +49,8 @@ fn fit(event: &mut Event) -> Option<usize> {
         status.data = None;
         status.labels = None;
     }
-    // Executors also choose the size of other fields, such as `container_status`.
+    // If the update is still too large, keep only the message and the essential fields. An executor can also make other
+    // fields huge, such as `container_status`.
     if event.encoded_len() > EVENT_BYTES_MAX
         && let Some(update) = &mut event.update
     {
@@ -58,8 +60,8 @@ fn fit(event: &mut Event) -> Option<usize> {
     event.message.is_none().then(|| event.encoded_len())
 }
 
-/// Estimates the memory of a queued event whose encoding has `encoded` bytes. The lists in an executor's status can
-/// take sixty times as much memory as their encoding.
+/// Estimates the memory of a queued event whose encoding has `encoded` bytes. A `TaskStatus` is measured separately,
+/// because an executor can fill it with lists that take sixty times as much memory as their encoding.
 fn queued_bytes(event: &Event, encoded: usize) -> usize {
     let status = event.update.as_ref().map_or(0, |update| status_bytes(&update.status));
     size_of::<Event>() + encoded.max(status)

@@ -31,7 +31,7 @@ impl Log for Silent {
     }
 }
 
-/// Returns a leader that starts from `registry`, and its view.
+/// Returns a leader that starts from `registry`, and the view (the read-only copy of the state) that it updates.
 fn leader(registry: &Registry) -> (Leader<Silent>, View) {
     let clock = Clock::start();
     let standby = Standby::new(&Flags::of(&[]), clock, registry);

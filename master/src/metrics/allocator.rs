@@ -1,4 +1,5 @@
-//! Timing of the allocator, which cannot read a clock itself.
+//! Measures the timing of allocation runs. A wrapper does this, because the allocator does no I/O and so reads no
+//! clock.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use mezzo_master_allocator::{
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
 
-/// Allocator wrapper that measures the duration and the delay of allocation runs.
+/// Allocator wrapper that measures how long each allocation run takes, and how long after its due time the run starts.
 pub(crate) struct TimedAllocator {
     inner: HierarchicalAllocator,
     runs: Counter,

@@ -18,15 +18,15 @@ const RESOURCES: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 /// The resources that the Mesos allocator has gauges for.
 pub(super) const ALLOCATOR_RESOURCES: [&str; 3] = ["cpus", "mem", "disk"];
 
-/// Maximum number of frameworks for per-framework metrics. Each has about seventy, so beyond this limit all are
-/// omitted to keep responses small.
+/// Maximum number of frameworks for which per-framework metrics are reported. Each framework adds about seventy
+/// metrics. With more frameworks, all per-framework metrics are omitted to keep responses small.
 const FRAMEWORKS_MAX: usize = 256;
 
-/// Maximum number of roles for per-role metrics. Each has about a dozen.
+/// Maximum number of roles for which per-role metrics are reported. Each role adds about a dozen metrics.
 const ROLES_MAX: usize = 1024;
 
-/// Registers metrics for resources, frameworks, roles and event subscribers. Resources in `not_shared_fairly`
-/// do not count towards shares.
+/// Registers metrics for resources, frameworks, roles and event subscribers. The resources named in `not_shared_fairly`
+/// are ignored when the dominant share (DRF) of a framework or role is computed.
 pub(crate) fn register_view(
     metrics: &Metrics,
     view: View,
@@ -127,7 +127,8 @@ pub(super) fn amount(amounts: &Quantities, name: &str) -> f64 {
     amounts.get(&name.into()).to_f64()
 }
 
-/// Reports a framework's metrics. `counts` is absent if it has not subscribed in this term.
+/// Reports a framework's metrics. `counts` holds the framework's call and event counters. It is `None` if the framework
+/// has not subscribed since this master became the leader.
 fn read_framework(
     framework: &FrameworkFigures,
     share: f64,

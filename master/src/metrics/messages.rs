@@ -115,8 +115,8 @@ fn old_name(name: &str) -> String {
     name.to_lowercase().replace("_agent", "_slave")
 }
 
-/// Reports operations by state. As in Mesos these are gauges: an operation removed before it ends is
-/// subtracted.
+/// Reports the number of offer operations in each state. As in Mesos, these metrics are gauges, because they can
+/// decrease: for example, when an operation is removed before it reaches a terminal state.
 fn read_operations(statistics: &Statistics, readings: &mut Readings) {
     let mut all = [0; OPERATION_STATES.len()];
     for number in (1..).take(OPERATION_TYPES - 1) {

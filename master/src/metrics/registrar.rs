@@ -20,7 +20,7 @@ pub(crate) struct Meters {
     pub(crate) dispatches: Gauge,
     /// Number of commands that are not appended to the log yet.
     pub(crate) queued: Gauge,
-    /// Time from appending an entry until the loop learns that it is committed and applied.
+    /// Time from appending a log entry until the leader loop learns that the entry is committed and applied.
     pub(crate) store: Timer,
 }
 
@@ -34,7 +34,7 @@ impl Meters {
     }
 }
 
-/// Registers the registry's size.
+/// Registers the metric that reports the registry's size in bytes.
 pub(crate) fn register_registry(metrics: &Metrics, store: RegistryStore) {
     let size = Size { store, state: Arc::default() };
     metrics.source(move |readings| {
@@ -75,7 +75,7 @@ struct SizeState {
 }
 
 impl Size {
-    /// Returns the cached size, and starts a background refresh if it is stale.
+    /// Returns the cached size of the registry. If that value is stale, starts a new measurement in the background.
     fn read_again(&self) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let stale = state.since.is_none_or(|since| since.elapsed() >= SIZE_HOLDS);

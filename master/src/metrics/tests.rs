@@ -18,7 +18,7 @@ use super::*;
 use crate::leader::handle::Handle;
 use crate::view::View;
 
-/// A core with all metrics and no network.
+/// Test fixture: a master's core (its state machine) with all metrics registered, and without a network.
 struct Rig {
     metrics: Metrics,
     core: Master,

@@ -1,8 +1,8 @@
-//! Chooses ids and terms that cannot have been used before, after a restore or a lost majority.
+//! Chooses ids and raft terms that cannot have been used before, after a restore or a lost majority.
 //!
-//! The numbers come from the clock. Over its lifetime a cluster uses fewer than a thousand ids and fewer than
-//! one term per second, so every number used since the backup or by the lost masters is lower. This also holds
-//! if the same backup is restored again later.
+//! The new term is the Unix time in seconds, and new agent and framework ids start at 1000 times that value. On
+//! average, a cluster uses fewer than one term and fewer than a thousand ids per second. Every number used since the
+//! backup or by the lost masters is therefore lower. This also holds if the same backup is restored again later.
 
 use mezzo_proto::storage::v1::Counters;
 use mezzo_types::Now;
@@ -26,7 +26,7 @@ impl FreshIds {
         Self { unix_s }
     }
 
-    /// Returns a term above `known` and all other earlier terms.
+    /// Returns a raft term that is higher than `known`, and higher than any term that the cluster may have used.
     pub(crate) fn term(self, known: u64) -> u64 {
         self.unix_s.max(known + SKIPPED)
     }

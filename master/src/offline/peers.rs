@@ -71,7 +71,7 @@ impl StoredMembership {
     }
 }
 
-/// Formats a master's id and address for messages.
+/// Formats a master's node id and address for output to the operator.
 pub(crate) fn called((node_id, address): &(u64, Option<String>)) -> String {
     match address {
         Some(address) => format!("master {node_id} at {address}"),

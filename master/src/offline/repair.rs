@@ -105,7 +105,8 @@ fn repair_log(
         return;
     }
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
-    // A store that has not applied any entry has no applied index, which counts as 0.
+    // A store that has not applied any log entry yet has an empty `meta`, so use 0 as its applied index. If `meta` has
+    // other records but no applied index, the index is lost and stays `None`.
     let applied = applied.map(u64::from_be_bytes).or(meta.is_empty().then_some(0));
     let (applied, lost) = mezzo_replicated_log::repair(state, entries, node_id, applied);
     if applied > 0 {

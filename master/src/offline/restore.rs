@@ -1,7 +1,7 @@
 //! `mezzo log restore`: creates a single-master cluster from a backup.
 //!
-//! Changes since the backup count as lost, as in a recovery from a minority. The raft group gets a new id, and
-//! ids and terms that may have been used since are never reused.
+//! All changes made after the backup are lost. The raft group gets a new id. The restored cluster skips all ids and
+//! raft terms that the old cluster may have used after the backup.
 
 use std::fs::{self, File};
 use std::io;
@@ -78,7 +78,8 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     counters.next_master += 1;
     let node_id = counters.next_master;
     meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-    // The new master records its own address when it becomes the leader.
+    // Drop the records of the old cluster's masters. The restored master adds its own record when it becomes the
+    // leader.
     records.entry(MASTERS).or_default().clear();
     let log = begin_after(header.index, header.term, node_id, fresh_ids.term(header.term));
     records.insert(FAMILIES[0], log);
@@ -112,8 +113,9 @@ mod tests {
     use crate::offline::stored::Stored;
     use crate::registry::store::RegistryStore;
 
-    /// Path of a backup in format 1, stored as hexadecimal text. Never change that file, because users keep backups in
-    /// this format; add a file for each new format. `MEZZO_RECORD=1` writes a missing file.
+    /// Path of a test fixture: a backup in format 1, stored as hexadecimal text. Never change that file, because it
+    /// proves that users' old backups can still be restored. Add a file for each new format. If the file is missing,
+    /// running the test with `MEZZO_RECORD=1` creates it.
     const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
     /// Strips the timestamp and the checksum, which differ between backups.

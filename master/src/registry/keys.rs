@@ -15,8 +15,8 @@ use crate::registry::store::{
     PLACEMENTS, QUOTAS, WEIGHTS, placement_key,
 };
 
-/// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id, and for the
-/// family `registry`, whose keys are constants.
+/// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id. Also returns `None`
+/// for the column family `META`, whose keys are constants.
 pub(crate) fn own_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
     Some(match family {
         AGENTS => AgentRecord::decode(value).ok()?.info?.id?.value.into_bytes(),
@@ -81,7 +81,7 @@ pub(crate) fn take(
     Ok(())
 }
 
-/// Describes a record for messages.
+/// Returns a human-readable name for a registry record, for use in error messages and reports.
 pub(crate) fn name(family: &str, key: &[u8]) -> String {
     let kind = match family {
         AGENTS => "agent",

@@ -24,12 +24,13 @@ use crate::registry::standby::Standby;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, RegistryError, RegistryStore};
 use crate::server::Role;
 
-/// Capacity of the channel of notices to the leader loop.
+/// Capacity of the channel that tells the leader loop about committed entries and confirmed reads.
 const NOTICES: usize = 4096;
 /// The token that identifies a new leader's first proposal, which records the cluster id and the leader's address. The
 /// leader loop's tokens start at 1, so they do not collide with this token.
 const INTRODUCTION: u64 = 0;
-/// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two seconds.
+/// Time to wait for raft to report a change of leadership after this master has stepped down. Raft finishes or aborts a
+/// leadership transfer within the election timeout, which is at most two seconds.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Notification from the log to the leader loop, delivered in order.
@@ -115,9 +116,9 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn confirm(&self, token: u64) -> anyhow::Result<bool> {
-        // If this master is the only voter, no other master can be the leader, so no confirmation is needed. An empty
-        // `Status::peers` would not prove that: the list is also empty on a master that has just lost the leadership,
-        // possibly before the leader loop knows it.
+        // A read normally needs a quorum to confirm that this master still leads. Skip that if this master is the only
+        // voter, because no other master can then be the leader. Do not test for an empty `Status::peers` instead: that
+        // list is also empty on a master that has just lost the leadership, possibly before the leader loop knows it.
         if self.log.status().voters == [self.node_id] {
             return Ok(false);
         }
@@ -285,8 +286,8 @@ impl Replica {
         }
     }
 
-    /// Spawns a task that applies committed entries and notifies the leader loop of its own commits. The
-    /// receiver closes when the leadership is lost.
+    /// Spawns a task that applies committed entries, and notifies the leader loop when an entry that the loop appended
+    /// is committed. The returned receiver closes when the leadership is lost.
     pub(crate) fn lead(
         self,
     ) -> (ReplicatedLog, mpsc::Receiver<Notice>, tokio::task::JoinHandle<Result<Self, ReplicaError>>)
@@ -322,8 +323,8 @@ impl Replica {
                     self.leader = leader;
                     return Ok(self);
                 }
-                // The entry will never be committed, so step down. Messages that wait for the entry are never sent, and
-                // clients continue from the next leader's state.
+                // The entry will never be committed, so step down. The responses and events that were held back until
+                // its commit are never sent. Clients reconnect and continue from the next leader's state.
                 Some(LogEvent::Dropped { reason, .. }) => {
                     tracing::warn!(
                         %reason,
@@ -386,8 +387,9 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
         campaigns,
         founders: node.founders(),
         state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
-        // The registry grows with the memory budgets of all principals, so it has no maximum size. With any limit here,
-        // frameworks or agents could keep new and lagging masters from catching up.
+        // Do not limit the size of a snapshot. The registry has no fixed maximum size, because every principal may add
+        // records up to its own memory budget. If frameworks or agents grew the registry beyond a limit set here, new
+        // and lagging masters could no longer catch up from a snapshot.
         max_snapshot_bytes: u64::MAX,
         about: node.record().encode_to_vec(),
         authorization: identity.auth_header().header(),
@@ -462,7 +464,8 @@ mod tests {
     use super::*;
     use crate::leader::Log as _;
 
-    /// Returns whether a non-leader in a group of size `masters` asks the log to confirm a read.
+    /// Starts one master of a raft group of size `masters`, and calls `confirm` without waiting for an election.
+    /// Returns whether the master asks raft to confirm its leadership before serving a read.
     async fn asks(masters: u64) -> bool {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(dir.path()).expect("opens");

@@ -15,12 +15,14 @@ use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;
 use crate::view::{HistoryLimits, View};
 
-/// A follower's core and view.
+/// A follower's in-memory copy of the cluster state: the core (the master's state machine) and the view, which serves
+/// reads.
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
     clock: Clock,
     view: View,
-    /// Metrics for this master's next term as the leader.
+    /// Metrics that this master will report once it becomes the leader. They exist already, because the standby's
+    /// allocator is created with them.
     metrics: Arc<Metrics>,
 }
 

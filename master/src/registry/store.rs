@@ -31,13 +31,13 @@ pub(crate) const MASTERS: &str = "masters";
 /// Column family for the fixed keys below.
 pub(crate) const META: &str = "registry";
 
-/// Value: `Counters`.
+/// Key of the cluster id and the counters from which new ids are assigned. Value: `Counters`.
 pub(crate) const COUNTERS_KEY: &[u8] = b"counters";
 /// Value: index of the last applied entry of the log, 8 bytes big-endian.
 pub(crate) const APPLIED_KEY: &[u8] = b"applied";
-/// Value: `PutMaintenance`.
+/// Key of the maintenance state. Value: `PutMaintenance`.
 pub(crate) const MAINTENANCE_KEY: &[u8] = b"maintenance";
-/// Value: `PutFormat`.
+/// Key of the registry format version that the cluster uses. Value: `PutFormat`.
 pub(crate) const FORMAT_KEY: &[u8] = b"format";
 
 /// Why the registry could not be read or written.
@@ -110,7 +110,7 @@ pub(crate) struct RegistryStore {
 }
 
 impl RegistryStore {
-    /// Opens the store without a format limit.
+    /// Opens the store, accepting every registry format that this release supports.
     #[cfg(test)]
     pub(crate) fn open(work_dir: &Path) -> Result<Self, RegistryError> {
         Self::open_up_to(work_dir, NEWEST_FORMAT)

@@ -11,7 +11,7 @@ use prost::Message;
 use super::pages::{Entry, Form};
 use mezzo_legacy_json as legacy;
 
-/// An outstanding offer, stored encoded like a task.
+/// An outstanding offer, stored as encoded protobuf.
 #[derive(Debug)]
 pub(super) struct OfferEntry(pub(super) NewOffer);
 

@@ -39,7 +39,8 @@ pub(super) enum EventData {
     FrameworkRemoved(Arc<FrameworkFacts>),
 }
 
-/// An event with its lazily encoded RecordIO records.
+/// An operator API event and its cached encodings: one RecordIO record in protobuf and one in JSON. Each record is
+/// encoded on first use.
 #[derive(Debug)]
 pub(crate) struct EventCell {
     event_data: EventData,

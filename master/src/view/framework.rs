@@ -21,7 +21,8 @@ use mezzo_legacy_json::{Object, text};
 const OFFERS: u32 = 7;
 const INVERSE_OFFERS: u32 = 8;
 
-/// Maximum length of a framework's name in metrics. Each of its seventy metrics repeats the name.
+/// Maximum length of a framework's name in metrics. The name is repeated in each of the framework's roughly seventy
+/// metrics, so a long name would inflate the metrics response.
 const METRIC_NAME_BYTES_MAX: usize = 128;
 
 /// Properties and connection state of a framework.

@@ -99,7 +99,7 @@ impl View {
         }
     }
 
-    /// Takes a snapshot without the roles.
+    /// Takes a snapshot of the view that omits the per-role data, which few calls need.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot::of(&self.lock(), false, &self.asked)
     }

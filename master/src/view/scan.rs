@@ -115,8 +115,8 @@ pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resource
     }
 }
 
-/// Fast path for plain scalars, the usual case; saves half a dozen allocations. Returns false for other
-/// resources.
+/// Appends a plain scalar resource (the usual case) as the protobuf field `number`. Writes the bytes directly, which
+/// saves the half dozen allocations of building a message. For any other resource, appends nothing and returns false.
 fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     let Resource { name, value, reservations, allocation_role, disk, .. } = resource;
     let Value::Scalar(amount) = value else { return false };

@@ -41,7 +41,7 @@ pub(crate) struct HistoryLimits {
 const HISTORY_BYTES_MAX: usize = 64 << 20;
 
 impl Default for HistoryLimits {
-    /// Uses the Mesos defaults for the counts.
+    /// Uses the Mesos defaults for the numbers of completed frameworks and tasks to keep.
     fn default() -> Self {
         HistoryLimits {
             completed_frameworks: 50,

@@ -30,8 +30,8 @@ const STATUS_TIMESTAMP: u64 = 6;
 /// dropped.
 const STATUSES_MAX: usize = 16;
 
-/// Maximum total size of a task's stored statuses, excluding the newest status. They need their own limit because they
-/// do not count against the principal's memory budget.
+/// Maximum total size of a task's stored statuses, excluding the newest status. These older statuses need their own
+/// limit, because the master's per-principal memory limit does not count them.
 const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
@@ -62,8 +62,9 @@ impl TaskEntry {
         TaskEntry { bytes, began }
     }
 
-    /// Encodes a task, keeping the statuses of `before`. As in Mesos, a status replaces the previous status if
-    /// the state is the same, and its `data` is dropped.
+    /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its statuses. As in
+    /// Mesos, a new status replaces the last status if both have the same state, and the `data` field of a status is
+    /// not stored.
     pub(super) fn new(mut task: v1::Task, before: Option<&TaskEntry>) -> TaskEntry {
         for status in &mut task.statuses {
             let shorter = match kept(status) {
@@ -87,7 +88,8 @@ impl TaskEntry {
         TaskEntry::of(bytes.into())
     }
 
-    /// Applies an update without decoding the task. The result equals that of [`new`](Self::new).
+    /// Returns a copy of this entry with the update applied, without decoding the task. The result is the same as
+    /// encoding the whole updated task with [`new`](Self::new).
     pub(super) fn after(&self, news: &TaskDelta) -> TaskEntry {
         let status = news.status.as_deref().map(kept);
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());

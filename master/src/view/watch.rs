@@ -37,9 +37,9 @@ const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
 /// cluster.
 const KEPT_BATCHES: usize = 1024;
-/// Number of bytes after which a subscriber stops taking batches of events in one read of the shared buffer. The events
-/// that it has taken stay in memory until its client reads them, even if the shared buffer has dropped them. A subscriber takes whole batches, so a batch also
-/// ends after this many bytes.
+/// A subscriber stops taking event batches from the shared buffer once it holds this many bytes. This bounds the memory
+/// of a stalled subscriber, whose events stay in memory until its client reads them. Subscribers take only whole
+/// batches, so a batch is also ended once it reaches this size.
 const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -199,7 +199,8 @@ impl View {
         let mut first = end - cells.len() as u64;
         let mut rest = cells.as_slice();
         while !rest.is_empty() {
-            // The batch's size counts against `KEPT_BYTES`. Use the length of its protobuf encoding as that size.
+            // Take events for the next batch until it reaches the limit on count or size. The size of an event is the
+            // length of its protobuf encoding; the total also counts against `KEPT_BYTES`.
             let (mut count, mut bytes) = (0, 0);
             while count < rest.len().min(BATCH_EVENTS) && bytes < TAKEN_BYTES {
                 bytes += rest[count].record(Encoding::Protobuf).len();
@@ -233,8 +234,9 @@ impl View {
         self.hub.listeners().iter().for_each(|listener| listener.cut.notify_one());
     }
 
-    /// Subscribes to the current state and all later events. Above the subscriber limit, the principal with the
-    /// most subscriptions loses its oldest, so that it cannot displace other principals.
+    /// Subscribes to the current state and all later events. If that exceeds the subscriber limit, closes the oldest
+    /// subscription of the principal that has the most subscriptions. One principal therefore cannot displace all other
+    /// principals.
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
         let id = self.hub.next_id.fetch_add(1, Ordering::Relaxed);
         let cut = Arc::new(Notify::new());
@@ -261,7 +263,8 @@ impl View {
             Snapshot::of(&state, false, &self.asked)
         };
         drop(listeners);
-        // Read the ACLs only now that the subscriber is registered, so that every later change closes its stream.
+        // Read the ACLs only after registering the subscriber. An ACL change closes the streams of registered
+        // subscribers only, so in the opposite order a change between the two steps would be missed.
         let caller = &caller.refreshed();
         let next = snapshot.last_event + 1;
         let mut beats = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
@@ -337,7 +340,8 @@ impl Watch {
     /// Returns the reason why the subscription ended.
     pub(crate) async fn records(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         loop {
-            // Check this first: a subscriber that always has unread events never reaches the `select!` below.
+            // Check whether the subscriber must be disconnected before taking events. The `select!` below checks that
+            // too, but a subscriber that always has unread events never reaches it.
             if self.cut.notified().now_or_never().is_some() {
                 return Err(CloseReason::Oldest);
             }

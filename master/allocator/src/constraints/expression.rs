@@ -10,19 +10,22 @@ use regex_automata::{Anchored, Input};
 
 use super::ConstraintError;
 
-/// Maximum memory of one expression, in bytes. Every expression is matched against every agent.
+/// Maximum memory of one compiled regular expression, in bytes. It is small, because every expression is matched
+/// against every agent.
 const EXPRESSION_BYTES: usize = 64 << 10;
 
 /// Maximum length of an expression, in bytes. The parser has no memory limit of its own.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// Limit on the work of parsing a framework's Unicode expressions. One unit is the work for one character class.
+/// Limit on the work of parsing all Unicode regular expressions of one framework. One unit is the work of expanding one
+/// character class, such as `\p{L}`.
 const UNICODE_WORK_MAX: usize = 1024;
 
-/// Work for a Unicode class that ignores case. The parser looks up each of up to a million characters of the class.
+/// Units of parsing work (see `UNICODE_WORK_MAX`) for one case-insensitive Unicode character class. Such a class is
+/// expensive, because the parser looks up the case variants of each of its up to a million characters.
 const CASE_FOLDING_WORK: usize = 64;
 
-/// Number of bytes of a Unicode expression that count as one unit of work.
+/// Parsing this many bytes of a Unicode regular expression counts as one unit towards `UNICODE_WORK_MAX`.
 const BYTES_PER_WORK: usize = 64;
 
 /// Remaining memory budget for a framework's regular expressions, in bytes. The compiled size counts, because a short
@@ -30,7 +33,7 @@ const BYTES_PER_WORK: usize = 64;
 #[derive(Debug)]
 pub struct ExpressionMemory {
     bytes: usize,
-    /// Remaining part of `UNICODE_WORK_MAX`.
+    /// Remaining budget for the work of parsing Unicode regular expressions. It starts at `UNICODE_WORK_MAX`.
     unicode_work: usize,
 }
 
@@ -87,15 +90,16 @@ impl Expression {
     }
 }
 
-/// Estimates, without parsing, the work of expanding the Unicode classes of an expression. The estimate may be too
-/// high. The limits on the compiled size do not bound this work, because they apply after parsing.
+/// Estimates, from its text alone, the work of parsing a regular expression with Unicode character classes such as
+/// `\p{L}`. The estimate may be too high. This work needs its own limit, because the limits on the compiled size apply
+/// only after parsing.
 fn unicode_work(text: &str) -> usize {
     if text.is_ascii() && !may_set_flag(text, 'u') {
         return 0;
     }
     let is_class = |pair: &&[u8]| {
         matches!(pair, [b'[', _] | [b'\\', b'p' | b'P' | b'w' | b'W' | b'd' | b'D' | b's' | b'S'])
-            // The operands of a set operation are classes, too.
+            // A set operator, as in `[a-z&&b-y]`, has character classes as operands, so count it as a class too.
             || matches!(pair, [b'&', b'&'] | [b'-', b'-'] | [b'~', b'~'])
     };
     let classes = text.as_bytes().windows(2).filter(is_class).count();
@@ -114,7 +118,8 @@ fn may_set_flag(text: &str, flag: char) -> bool {
 
 fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
     const TOO_LARGE: &str = "the compiled expression takes too much memory";
-    // As in RE2, which Mesos uses, \w and \d match ASCII only. Unicode classes produce large DFAs.
+    // If the pattern is all ASCII, turn Unicode mode off, because Unicode classes produce large DFAs. `\w` and `\d`
+    // then match only ASCII, as they do in RE2, the regex library of Mesos.
     let unicode = !text.is_ascii();
     let nfa = thompson::Compiler::new()
         .syntax(syntax::Config::new().unicode(unicode).utf8(unicode))

@@ -57,8 +57,8 @@ impl Agents {
         AgentNo(self.books.insert(Agent::new(id, whole, options)) as u32)
     }
 
-    /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. Resources with disk
-    /// details are never shared, because equal disks can still differ in their path or creator.
+    /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. A total that
+    /// contains a `DiskInfo` gets its own `Arc`, because `==` ignores a volume's path and creator.
     pub(super) fn kind(&mut self, total: Resources) -> Arc<FreeResources> {
         if has_uncompared_fields(&total) {
             return Arc::new(FreeResources::new(total));
@@ -100,16 +100,15 @@ pub(super) struct Agent {
     /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
     /// unmet quota guarantees.
     pub(super) counted_free: Amounts,
-    /// The agent's total resources. They are stored as `FreeResources`, because the free resources (`left`) are a plain
-    /// copy of this field while nothing is allocated.
+    /// The agent's total resources. The type is `FreeResources`, so that the free resources (`left`) can simply be
+    /// cloned from this field while nothing is allocated.
     whole: Arc<FreeResources>,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
-    /// The sum of `held`. Frameworks can create thousands of clients on one agent, so the sum is not recalculated for
-    /// each change.
+    /// The sum of the resources in `held`. It is updated incrementally, because `held` can have thousands of entries.
     allocated: Resources,
-    /// True if a port or a set item is allocated twice. `allocated` lists such a value once, so a release cannot simply
-    /// be subtracted.
+    /// True if the same port or set item is allocated more than once. `allocated` contains such a port only once, so
+    /// subtracting one release would remove a port that is still in use. `allocated` is then summed up from scratch.
     has_overlaps: bool,
     /// Shared volumes that are in an outstanding offer.
     lent: Resources,
@@ -169,7 +168,7 @@ impl Agent {
         &self.left
     }
 
-    /// Adds up all allocations. Invariant checks use the result, which does not depend on `allocated`.
+    /// Sums all allocations from scratch. Invariant checks use this instead of the cached sum in `allocated`.
     pub(super) fn used(&self) -> Resources {
         self.held.iter().map(|(_, held)| held).sum()
     }
@@ -191,7 +190,7 @@ impl Agent {
         self.recompute();
     }
 
-    /// Updates the free resources.
+    /// Recomputes the agent's free resources (`left`) from its total, its allocations and its offered shared volumes.
     pub(super) fn recompute(&mut self) {
         if self.held.is_empty() && self.lent.is_empty() {
             self.left.clone_from(&self.whole);
@@ -235,7 +234,7 @@ impl Agent {
         self.hold(client, resources.clone())
     }
 
-    /// Updates `allocated` after the resources `old` were replaced with `new` in `held`.
+    /// Updates `allocated`, the cached sum of `held`, after the resources `old` were replaced with `new` in `held`.
     fn replace_allocated(&mut self, old: &Resources, new: &Resources) {
         if !self.has_overlaps
             && let Some(rest) = self.allocated.checked_sub(old)
@@ -321,8 +320,7 @@ impl Agent {
         if at.is_some() {
             self.replace_allocated(&held, &converted);
         }
-        // The conversion may have destroyed a shared volume. Remove it from `lent`, the shared volumes that are in an
-        // offer.
+        // `lent` lists the shared volumes that are in an outstanding offer. Remove any that the conversion destroyed.
         self.lent = self.lent.filter(|lent| total.contains_resource(lent));
         self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())

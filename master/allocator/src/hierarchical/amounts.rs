@@ -151,7 +151,8 @@ pub(super) struct Cluster {
     /// The cluster's total resources at the time when the roles and frameworks were last re-sorted by share. Shares are
     /// computed relative to this value, not to the current total.
     scale: Amounts,
-    /// `scale` as floating-point divisors; infinite for resources that do not count towards shares.
+    /// The cluster's total (`scale`) of each standard resource, as the divisor for computing shares. It is infinite for
+    /// a resource that does not count towards shares, which makes the share of that resource zero.
     divisors: [f64; ResourceName::ORDINALS],
 }
 
@@ -174,11 +175,11 @@ impl Cluster {
         self.total.subtract(by);
     }
 
-    /// Makes the cluster's current total the denominator of shares. Returns whether the order of shares may have
-    /// changed.
+    /// Updates `scale`, the total that shares are computed against, to the cluster's current total. Returns true if
+    /// roles and frameworks must be re-sorted by share.
     ///
-    /// The order stays the same if all resources changed by the same factor, for example when a machine joins a
-    /// homogeneous cluster.
+    /// Does nothing and returns false if all resources changed by the same factor, for example when a machine joins a
+    /// homogeneous cluster. Such a change cannot affect the order.
     pub(super) fn rescale(&mut self) -> bool {
         if are_proportional(&self.scale, &self.total) {
             return false;
@@ -193,8 +194,8 @@ impl Cluster {
         true
     }
 
-    /// Returns the weighted dominant share: the largest fraction of any resource in `scale` that `held` makes up,
-    /// divided by the weight.
+    /// Returns the weighted dominant share. For each resource, divides the amount in `held` by the cluster's total
+    /// (`scale`). The result is the largest of these fractions, divided by `weight`.
     pub(super) fn share(&self, held: &Amounts, weight: Weight) -> f64 {
         let mut largest = 0.0;
         let mut compare = |amount: i64, total: f64| {

@@ -131,8 +131,8 @@ impl Allocator for HierarchicalAllocator {
             }
         }
         // The removed agent's resources no longer count against any quota, so other agents may now be offered. This
-        // method is not given the current time. Pass time zero, which is in the past, so that the next allocation pass
-        // is due immediately.
+        // method is not given the current time, so pass time zero. That schedules the next allocation pass as early as
+        // possible.
         self.wake(Now::default());
     }
 

@@ -34,7 +34,8 @@ impl HierarchicalAllocator {
         }
         let turns = self.turns();
         clients.sort_by_key(|client| turns.get(client).copied().unwrap_or(u64::MAX));
-        // An agent with many reservations or port ranges counts as several checks.
+        // Limit the number of frameworks to explain, so that at most `CHECKS` (agent, framework) pairs are checked. An
+        // agent with many reservations or port ranges is slow to scan, so it counts as several agents.
         let scanned = agents.iter().map(|(_, agent)| scan_length(&agent.left().resources));
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
         let most = (CHECKS / checks.max(1)).max(1);

@@ -52,7 +52,9 @@ impl HoldBack {
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(client).or_insert(now.mono_ns);
-        // This runs for every waiting client of an agent, so scan the tables only if all other conditions hold.
+        // Hold the agent back if the framework has waited long enough, not too many agents are held back, the agent is
+        // not in its cooldown, and no agent is held back for this framework yet. The last test scans `kept` and is
+        // slow, so it comes last.
         let keeps = now.since(since) >= limit
             && self.kept.len() < (agents / SHARE).max(1)
             && self.cooldowns.get(&agent).is_none_or(|until| now.reached(*until))

@@ -11,8 +11,9 @@ use smallvec::{SmallVec, smallvec};
 /// have the same hash. Even then, a lookup takes only microseconds.
 const ROLES: usize = 4096;
 
-/// The last offered resources of each role, both without and with the allocation role. Caching them avoids conversions,
-/// because identical agents produce identical offers and most offers are returned unchanged.
+/// The last offered resources of each role, in two forms: without and with `allocation_role` set. The cache usually
+/// saves rebuilding the list to set or clear that field, because identical agents produce identical offers and most
+/// offers are returned unchanged.
 #[derive(Default)]
 pub(super) struct OfferCache {
     last: IdMap<Arc<str>, (Resources, Resources)>,
@@ -37,7 +38,8 @@ impl OfferCache {
         allocated
     }
 
-    /// Splits resources by allocation role and strips the role. Resources without a role count as `*`.
+    /// Groups the resources by allocation role, and clears `allocation_role` in each group. Resources without an
+    /// allocation role are grouped under `*`.
     pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<[(Arc<str>, Resources); 1]> {
         let first = resources.iter().next().and_then(|first| first.allocation_role.as_ref());
         if let Some((role, (bare, allocated))) =
@@ -59,7 +61,8 @@ impl OfferCache {
     }
 }
 
-/// Returns whether the resources may have fields that equality ignores, such as a volume's path and creator.
+/// Returns whether the resources may have fields that `==` ignores, such as a volume's path and creator. Such resources
+/// must not be cached, because a lookup could return an equal list with different values in those fields.
 pub(super) fn has_uncompared_fields(resources: &Resources) -> bool {
     resources.iter().any(|resource| resource.disk.is_some())
 }

@@ -26,7 +26,8 @@ const OFFERS: usize = 1024;
 /// counts as several checks if the framework has offer constraints or its own minimum offer size, or if the agent has
 /// many reservations.
 const CHECKS: usize = 16 * 1024;
-/// Number of an agent's resources, such as reservations and volumes, that take as long to scan as one check.
+/// Scanning this many of an agent's resources (such as reservations and volumes) counts as one extra (agent, framework)
+/// check towards the `CHECKS` limit.
 pub(super) const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
@@ -63,12 +64,13 @@ impl HierarchicalAllocator {
             while let Some(pick) = self.pick(now, number, &mut among, &mut checks) {
                 self.end_hold_back(pick.client);
                 offers.extend(self.grant(number, pick));
-                // Update the agent's free resources before choosing the next client (a framework in a role) for it.
+                // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
                 self.reindex(number);
                 if self.quotas.has_turned() {
                     self.follow_quotas();
                 }
-                // An agent with reservations can yield many offers. Leave the remaining offers to the next pass.
+                // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
+                // has used up its `CHECKS` budget, requeue the agent, so that the next pass makes the rest.
                 if checks >= CHECKS {
                     self.work_queue.add(number);
                     break;
@@ -166,7 +168,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Returns whether the agent, if entirely free, would meet the framework's own minimum offer size.
+    /// Returns whether the agent, if entirely free, would meet the minimum offer size that the framework has set.
+    /// Returns false if the framework has set no minimum.
     fn would_suffice<'a>(
         &self,
         agent: &Agent,
@@ -184,10 +187,10 @@ impl HierarchicalAllocator {
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
 
-    /// Returns whether the search for a client (a framework in a role) to offer the agent to can stop at `client`. That
-    /// is the case if the role of `client` has reached its quota limit: such roles sort last, so all remaining roles
-    /// are at their limits too. The shortcut applies only if quotas cover all free resources of the agent, and no
-    /// framework has its own minimum offer size.
+    /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
+    /// It can stop if the role of `client` has reached its quota limit: such roles sort last, so all remaining roles
+    /// are at their limits too. Always returns false if a role at its limit might still get an offer: if the agent has
+    /// free reserved, revocable or shared resources, or if any framework sets its own minimum offer size.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0
@@ -285,7 +288,7 @@ impl HierarchicalAllocator {
 
 /// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
 pub(super) struct Eligible {
-    /// The resources and their amounts; `None` means all free resources.
+    /// The resources that may be offered, and their scalar amounts. `None` means all free resources of the agent.
     part: Option<(Resources, Amounts)>,
     /// True if a quota limit reduced the resources.
     pub(super) by_limit: bool,

@@ -12,9 +12,9 @@ use crate::{Capabilities, Constraints, FrameworkOptions};
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Preferences {
     pub(super) capabilities: Capabilities,
-    /// An offer must contain at least one of these alternatives. Empty means no minimum.
+    /// The minimum offer size, as a list of alternatives. An offer must cover at least one. Empty means no minimum.
     pub(super) minimum: Arc<[Amounts]>,
-    /// True if the framework overrides the default minimum.
+    /// True if the framework sets its own minimum offer size instead of using the allocator's default.
     pub(super) has_own_minimum: bool,
     /// Offer constraints; `None` accepts any agent.
     pub(super) constraints: Option<Arc<Constraints>>,
@@ -43,8 +43,9 @@ impl Preferences {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns the extra work of matching the constraints and the framework's own minimum offer size against one agent.
-    /// One unit of work is the check whether one agent can be offered to a framework that has neither.
+    /// Returns the cost of testing one agent against the framework's offer constraints and its own minimum offer size.
+    /// The cost counts towards the work limit of an allocation pass. A cost of 1 equals testing one agent for a
+    /// framework that sets neither.
     pub(super) fn extra_work(&self) -> usize {
         let alternatives = if self.has_own_minimum { self.minimum.len() } else { 0 };
         alternatives + self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())

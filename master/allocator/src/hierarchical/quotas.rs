@@ -130,7 +130,8 @@ struct Withheld {
     allowed: usize,
     /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
     names: SmallVec<[ResourceName; 2]>,
-    /// True if a role's unmet guarantee grew, so that this role may now receive withheld resources.
+    /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources that were kept out
+    /// of offers, so the agents in `unseen` must be checked again even if nothing more is free.
     owes_more: bool,
 }
 
@@ -167,7 +168,8 @@ impl Withheld {
     }
 }
 
-/// Resources that remain after applying quotas, and the rules that reduced them.
+/// The part of an agent's free resources that quotas allow to be offered to a role. The flags tell whether the role's
+/// own limit (`by_limit`) or the guarantees of other roles (`by_headroom`) made it smaller.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chopped {
     pub(super) resources: Resources,
@@ -271,7 +273,7 @@ impl Quotas {
         self.headroom.relax();
     }
 
-    /// Subtracts the reservations in `total` from the consumption of their roles.
+    /// Stops counting the reserved resources in `total` towards the quotas of their roles.
     pub(super) fn unreserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
             self.relieve(role, |consumed| consumed.subtract(&amounts));
@@ -380,7 +382,8 @@ impl Quotas {
         !self.turned.is_empty()
     }
 
-    /// Returns the roles that regained room under their limit since the last call.
+    /// Returns the roles whose offers were restricted by their quota limit, and whose consumption has decreased since
+    /// the last call. These roles may be able to get offers again.
     pub(super) fn relieved(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.relieved)
     }
@@ -460,17 +463,17 @@ impl Quotas {
         self.headroom.forget(agent);
     }
 
-    /// Returns agents to put back into the work queue, because resources that were withheld on them for quota
-    /// guarantees may be offered now. The list is often empty even after resources were freed: these are usually
-    /// allocated again at once, so the guarantees still need everything that is withheld.
+    /// Returns agents to put back into the work queue: their resources were kept out of offers to cover quota
+    /// guarantees, and may now be offered. Returns no agents while the guarantees still need all free resources of
+    /// those kinds, unless a role's unmet guarantee grew, so that this role may take them.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// Allows `woken` to return another batch of up to `WOKEN_PER_PASS` withheld agents. Called after each allocation
-    /// pass.
+    /// Resets the limit on how many agents `woken` may return to `WOKEN_PER_PASS`. These are agents whose resources
+    /// were kept out of offers for quota guarantees. Called after each allocation pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }

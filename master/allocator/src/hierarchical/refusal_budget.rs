@@ -1,7 +1,8 @@
 //! Limits the memory of the decline filters of one principal.
 //!
-//! A framework can set decline filters for a year, in each of its roles and on each agent. Beyond the budget, new
-//! filters last only seconds. The framework then gets more offers than it wants, and other principals are not affected.
+//! A framework can set decline filters that last a year, in each of its roles and on each agent, so filters can pile
+//! up. Each principal therefore has a memory budget for them. Once that is used up, the principal's new filters last
+//! only seconds. Its frameworks then get more offers than they want, but other principals are not affected.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +16,8 @@ use crate::MAXIMUM_REFUSAL;
 /// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents each.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Maximum duration of a new decline filter while the budget is used up. This is Mesos' default duration.
+/// Maximum duration of a new decline filter while the principal's filters exceed their memory budget. Five seconds is
+/// also the default of Mesos' `refuse_seconds`.
 const SHORT_REFUSAL: Duration = Duration::from_secs(5);
 
 /// Memory of one decline filter without its resources, in bytes.
@@ -41,7 +43,7 @@ impl Usage {
     }
 }
 
-/// The memory usage of all principals that have frameworks or decline filters.
+/// The memory that decline filters use, per principal. Covers every principal that has frameworks or filters.
 pub(super) struct RefusalBudgets {
     by_principal: BTreeMap<Option<String>, Weak<Usage>>,
     pub(super) bytes_max: usize,
@@ -65,7 +67,8 @@ impl RefusalBudgets {
         usage
     }
 
-    /// Returns the maximum duration of the principal's next decline filter.
+    /// Returns the maximum duration of a new decline filter. The duration is short if the existing filters of the
+    /// principal (`usage`) have used up its memory budget.
     pub(super) fn longest_refusal(&self, usage: &Usage) -> Duration {
         let has_room = usage.0.load(Ordering::Relaxed) < self.bytes_max;
         if has_room { MAXIMUM_REFUSAL } else { SHORT_REFUSAL }
@@ -85,12 +88,13 @@ impl Drop for List {
     }
 }
 
-/// The resources of one decline filter, charged to a principal until the value is dropped.
+/// The resources of one decline filter. Their memory counts against the budget of the framework's principal until this
+/// value is dropped.
 pub(super) struct Declined(Arc<List>);
 
 impl Declined {
-    /// Charges a new filter to `usage`. Reuses the list of a filter in `others` if it is equal and has the same
-    /// principal.
+    /// Creates a decline filter's resource list and adds its memory to `usage`, the principal's counter. To save
+    /// memory, shares the list of a filter in `others` that has equal resources and the same principal.
     pub(super) fn new<'a>(
         resources: Resources,
         usage: &Arc<Usage>,
@@ -128,7 +132,8 @@ impl Drop for Declined {
     }
 }
 
-/// Estimates the memory of a resource. Labels count too, because a filter keeps them after their reservation is gone.
+/// Estimates the memory of a resource, in bytes. This includes its reservation labels, because a decline filter keeps
+/// the labels in memory even after the resource is unreserved.
 fn resource_bytes(resource: &Resource) -> usize {
     let value = match &resource.value {
         Value::Scalar(_) => 0,

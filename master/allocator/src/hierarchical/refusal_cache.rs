@@ -1,7 +1,9 @@
-//! Shares the comparisons of offers with decline filters between clients (frameworks in roles).
+//! Cache of the answers to "does this decline filter block this offer?".
 //!
-//! The search for a client that takes an agent's resources cannot be interrupted, and tens of thousands of clients can
-//! have declined the same long list. With this cache, the memory budget of the lists also limits the comparisons.
+//! To make an offer, the allocator tries one framework and role after another, and cannot pause that search. Tens of
+//! thousands of their decline filters can share the same long list of declined resources. The cache compares each
+//! stored list with the offer only once. The memory limit on these lists thus also limits the time spent on
+//! comparisons.
 
 use std::collections::BTreeMap;
 
@@ -9,26 +11,33 @@ use mezzo_types::Resources;
 
 use super::refusal_budget::Declined;
 
-/// Minimum size of a declined list, in bytes, for which a lookup is faster than a comparison.
+/// Minimum size of a list of declined resources, in bytes, for using the cache. Comparing a shorter list with the offer
+/// is faster than a cache lookup.
 const BYTES_MIN: usize = 4096;
 
-/// Size of a declined list, in bytes, that takes as long to compare as one check of an agent for a client.
+/// Converts the size of a list of declined resources to the unit of the allocator's work limit, the *check* (trying one
+/// agent for one framework). Comparing this many bytes with an offer takes about as long as one check.
 const BYTES_PER_CHECK: usize = 1024;
 
 /// Maximum number of offers whose results are cached.
 const OFFERS_MAX: usize = 64;
 
-/// Results of comparisons, by the addresses of the compared lists. They are valid until a decline filter changes.
+/// Remembers whether a list of declined resources contains an offer. Both lists are identified by their memory
+/// addresses, so the results are valid only until a decline filter changes.
 #[derive(Default)]
 pub(super) struct RefusalCache {
-    /// The results for each offer. The clone of the offer keeps its address from being reused.
+    /// Maps the address of an offer's resource list to a clone of that list and to the comparison results, which are
+    /// keyed by the address of the declined list. The clone shares the offer's memory and keeps it allocated, so that
+    /// no other offer can get the same address.
     by_offer: BTreeMap<usize, (Resources, BTreeMap<usize, bool>)>,
-    /// The work of comparing long lists so far, as a number of checks.
+    /// Cost of the comparisons so far, which counts against the work limit of the allocation pass. One *check* is the
+    /// cost of trying one agent for one framework.
     pub(super) checks: usize,
 }
 
 impl RefusalCache {
-    /// Returns whether the declined resources contain the offer.
+    /// Returns whether all resources in `offer` are among the `declined` resources, so that the filter blocks the
+    /// offer.
     pub(super) fn contains(&mut self, declined: &Declined, offer: &Resources) -> bool {
         if declined.bytes() < BYTES_MIN {
             return declined.resources().contains(offer);

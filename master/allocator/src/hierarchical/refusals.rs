@@ -19,7 +19,8 @@ use super::roles::NodeId;
 /// keeps declining different combinations. The decline filter that expires first is evicted.
 const PER_PAIR: usize = 8;
 
-/// Number of neighbouring decline filters on each side that are searched for an equal resource list to share.
+/// To save memory, a new decline filter shares its resource list with an existing filter that has an equal list. This
+/// many filters before and after its position in the agent's list are searched for such a match.
 const NEIGHBOURS: usize = 8;
 
 struct Refusal {
@@ -167,7 +168,8 @@ impl Refusals {
         let first = |all: &[Refusal]| all.iter().map(|refusal| refusal.until).min();
         let before = first(all);
         change(all);
-        // Free the space of removed filters, which no budget counts.
+        // Shrink the vector after many filters were removed, because the memory budget for decline filters does not
+        // count unused capacity.
         if all.capacity() > 4 * (all.len() + PER_PAIR) {
             all.shrink_to(2 * all.len());
         }

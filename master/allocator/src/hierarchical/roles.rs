@@ -63,7 +63,7 @@ const GAP: u64 = 1 << 8;
 pub(super) struct Client {
     pub(super) framework: FrameworkId,
     pub(super) role: Arc<str>,
-    /// The top-level role, to which quotas apply.
+    /// The node of the top-level role, such as `eng` if `role` is `eng/web`. Only top-level roles can have quotas.
     pub(super) top: NodeId,
     /// Offer preferences; `None` while the client (a framework in a role) wants no offers.
     pub(super) preferences: Option<Preferences>,
@@ -72,7 +72,7 @@ pub(super) struct Client {
 }
 
 enum Kind {
-    /// A role, or the root, whose path is empty.
+    /// A role with its full name, such as `eng/web`. The root of the tree is a `Role` with an empty `path`.
     Role {
         path: Arc<str>,
     },
@@ -92,9 +92,9 @@ struct Node {
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// State of [`Sorter::Random`], which draws a random time for each node on a virtual clock, and gives the next
-    /// offer to the sibling with the earliest time. `turn` is the time drawn for this node. `time` is the `turn` of the
-    /// child that got the latest offer.
+    /// State of [`Sorter::Random`]. `turn` is this node's sort key: the sibling with the smallest `turn` gets the next
+    /// offer, and its `turn` then grows by a random amount. `time` is the `turn` at which a child of this node last got
+    /// an offer; a child that was idle restarts from there.
     turn: f64,
     time: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
@@ -126,7 +126,7 @@ impl Node {
 /// The tree of roles and frameworks.
 pub(super) struct RoleTree {
     nodes: Slab<Node>,
-    /// The leaves of each framework, by role.
+    /// The leaf nodes of each framework: one leaf for each of its roles, keyed by role name.
     clients: IdMap<FrameworkId, BTreeMap<Arc<str>, NodeId>>,
     weights: BTreeMap<String, Weight>,
     pub(super) cluster: Cluster,
@@ -276,8 +276,8 @@ impl RoleTree {
         }
     }
 
-    /// Adds to the client's allocation. `new` is true if the client (a framework in a role) held nothing on that agent
-    /// before.
+    /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its ancestors. `new` is true
+    /// if these are the client's first resources on their agent.
     pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         self.walk_up(client, |node| node.held.add(held));
@@ -297,8 +297,8 @@ impl RoleTree {
         });
     }
 
-    /// Subtracts from the client's allocation. `last` is true if the client (a framework in a role) holds nothing more
-    /// on that agent.
+    /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and to its ancestors. `last`
+    /// is true if these were the client's last resources on their agent.
     pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, last: bool) {
         self.spread(client, |spread| spread - u32::from(last));
         self.walk_up(client, |node| node.held.subtract(held));
@@ -363,7 +363,8 @@ impl RoleTree {
         id
     }
 
-    /// Returns a sort key for a new child, between the keys of its neighbours by name.
+    /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, such that the children's keys
+    /// are in the same order as their names. Renumbers other children if necessary.
     fn place(&mut self, parent: NodeId, name: &str) -> u64 {
         if let Some(place) = self.free_place(parent, name) {
             return place;
@@ -372,7 +373,8 @@ impl RoleTree {
         self.free_place(parent, name).expect("`make_room` should leave a gap of at least `GAP`")
     }
 
-    /// Returns an unused sort key for `name`, or `None` if the keys of its neighbours leave no room.
+    /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, between the keys of its
+    /// alphabetical neighbours. Returns `None` if no integer is free between them.
     fn free_place(&self, parent: NodeId, name: &str) -> Option<u64> {
         let children = &self.nodes[parent.at()].children;
         let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.at()].place);
@@ -389,8 +391,8 @@ impl RoleTree {
         })
     }
 
-    /// Makes room for a sort key at `name` by spreading out as few neighbours as necessary. Renumbering all children
-    /// would make each insertion linear in the number of roles.
+    /// Frees an integer sort key (`Node::place`) for a new child `name`, by renumbering as few of its alphabetical
+    /// neighbours as necessary. Renumbering all children would make each insertion linear in the number of roles.
     fn make_room(&mut self, parent: NodeId, name: &str) {
         let mut reach = 4;
         loop {
@@ -473,8 +475,9 @@ mod tests {
         }
     }
 
-    /// Regression test: renumbering can move the outermost sort keys closer than `STEP` to the ends of their range. A
-    /// role that sorted first or last then found no key, and the master ended with a stack overflow.
+    /// Regression test. Sibling roles have `u64` sort keys in the order of their names. Renumbering can leave less than
+    /// `STEP` between the first key and 0, or between the last key and `u64::MAX`. Adding a role before the first or
+    /// after the last then found no free key, and the master crashed with a stack overflow.
     #[test]
     fn first_and_last_roles_find_a_sort_key_after_renumbering() {
         const ROLES: usize = 2_000;

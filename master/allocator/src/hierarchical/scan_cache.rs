@@ -1,7 +1,8 @@
-//! Shares the scans of an agent's resources between clients (frameworks in roles).
+//! Cache of the answers to "which of this agent's resources may this framework use?".
 //!
-//! The search for a client that takes an agent's resources cannot be interrupted. Without this cache, it would scan up
-//! to 2000 reservations for each of tens of thousands of roles.
+//! To make an offer, the allocator tries one *client* (a framework in one of its roles) after another, and cannot pause
+//! that search. For each client it scans the agent's resources, which can include up to 2000 reservations. There can be
+//! tens of thousands of clients, so clients that would get the same result share one scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,19 +13,22 @@ use super::quotas::Quotas;
 use super::roles::{Client, NodeId};
 use crate::Capabilities;
 
-/// Number of scans after which clients are grouped into classes. Most searches end earlier.
+/// Number of scans of one agent's resources after which the cache starts to share results between similar roles (see
+/// `Class`). Starting earlier does not pay off, because the allocator usually finds a framework for the agent sooner.
 const SCANS: usize = 8;
 
-/// Minimum number of an agent's resources for which finding a client's class is faster than a scan.
+/// Minimum length of an agent's resource list for sharing scan results between roles. Scanning a shorter list is faster
+/// than computing the cache key (`Class`).
 const RESOURCES_MIN: usize = 16;
 
-/// Maximum number of cached results. The roles of a class are mostly visited one after another, so few are needed.
+/// Maximum number of cached scan results; a full cache is cleared. A small cache suffices, because the allocator mostly
+/// visits roles with the same cache key (`Class`) one after another.
 const CLASSES_MAX: usize = 256;
 
 /// Number of port ranges that take as long to scan as one resource.
 const RANGES_PER_RESOURCE: usize = 16;
 
-/// Returns the number of resources in the list. A resource with many ranges counts several times.
+/// Returns the cost of scanning the list: 1 for each resource, plus 1 for every `RANGES_PER_RESOURCE` ranges in it.
 pub(super) fn scan_length(resources: &Resources) -> usize {
     let length = |resource: &Resource| match &resource.value {
         Value::Ranges(ranges) => 1 + ranges.iter().count() / RANGES_PER_RESOURCE,
@@ -33,36 +37,44 @@ pub(super) fn scan_length(resources: &Resources) -> usize {
     resources.iter().map(length).sum()
 }
 
-/// The properties of a client that decide which of an agent's resources it may get.
+/// The cache key: the properties of a client (a framework in a role) that decide which of an agent's resources it may
+/// be offered.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Class<'a> {
-    /// The client's role or its nearest ancestor that has a reservation on the agent.
+    /// The nearest role that has a reservation on the agent, searching from the framework's role up through its
+    /// parents.
     owner: Option<&'a str>,
-    /// The client's top-level role, if that role has a quota.
+    /// The top-level role above the framework's role (`eng` for `eng/web`), if that top-level role has a quota.
     quota: Option<NodeId>,
-    /// The capabilities that `Preferences::can_use` reads.
+    /// The framework capabilities that affect which resources it can use: revocable resources, shared resources and
+    /// reservation refinement.
     capabilities: [bool; 3],
 }
 
-/// The results of one kind of scan of one agent. They are valid until the agent or a quota changes.
+/// Caches, for one agent, which resources each client (a framework in a role) may use. `T` is the result of scanning
+/// the agent's resources for one client. The results are valid until the agent or a quota changes.
 pub(super) struct ScanCache<'a, T> {
     total: &'a Resources,
     scanned: &'a Resources,
     scans: usize,
-    /// The result for the previous client. Frameworks of one role are visited one after another.
+    /// The role, capabilities and result of the latest scan of the agent's resources. The allocator visits the
+    /// frameworks of a role one after another, so the next framework can often reuse this result.
     last: Option<(&'a Arc<str>, Capabilities, T)>,
-    /// The roles that have reservations on the agent; `None` while clients are not grouped into classes.
+    /// The roles that have reservations on the agent, needed to compute the keys of `by_class`. `None` while `by_class`
+    /// is not in use, which is for the first few scans and for agents with few resources.
     owners: Option<BTreeSet<&'a str>>,
     by_class: BTreeMap<Class<'a>, T>,
 }
 
 impl<'a, T> ScanCache<'a, T> {
-    /// Creates a cache for the agent with these total resources. `scanned` is the part that each scan reads.
+    /// Creates an empty cache for an agent with the resources `total`. `scanned` is the list that will be scanned for
+    /// each framework: the agent's free resources, or all of them.
     pub(super) fn new(total: &'a Resources, scanned: &'a Resources) -> Self {
         ScanCache { total, scanned, scans: 0, last: None, owners: None, by_class: BTreeMap::new() }
     }
 
-    /// Returns the result for the client. Calls `scan` unless the result for an equivalent client is cached.
+    /// Returns the result of `scan`, which finds the agent's resources that `client` (a framework in a role) may use.
+    /// Skips the call if the cache has the result for a client that may use the same resources.
     pub(super) fn get(
         &mut self,
         client: &'a Client,

@@ -20,8 +20,8 @@ const ROUNDS: usize = 16;
 pub(super) struct WorkQueue {
     /// The *candidates*: active agents with enough free resources for an offer. Only these agents are queued.
     candidates: AgentSet,
-    /// Agents to consider for all clients (frameworks in roles). They are taken round-robin from `next_changed`, so
-    /// that a frequently changing agent cannot starve the rest.
+    /// Agents whose resources changed, to be checked for every framework. They are taken round-robin, starting at the
+    /// agent `next_changed`, so that a frequently changing agent cannot starve the rest.
     changed: AgentSet,
     next_changed: AgentNo,
     /// Agents to check only for the listed clients (frameworks in roles), because those clients' decline filters on the
@@ -30,8 +30,8 @@ pub(super) struct WorkQueue {
     /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
     /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
-    /// The next agent to check for the scans in `rounds`. All scans share this cursor, which wraps around after the
-    /// last agent.
+    /// The next agent that the entries of `rounds` check. They all share this cursor, which wraps around after the last
+    /// agent.
     next: AgentNo,
 }
 
@@ -144,7 +144,8 @@ impl WorkQueue {
         Some(Item::Some(next, nodes))
     }
 
-    /// Cancels the scan of agents that `start_round` began for `node`, because that role can take no more resources.
+    /// Stops checking agents for the frameworks of the role `node`, which `start_round` began. Called when the role has
+    /// reached its quota limit.
     pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }

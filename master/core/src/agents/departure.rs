@@ -172,9 +172,9 @@ impl Master {
         frameworks.into_iter().for_each(|framework| self.attend(now, framework));
     }
 
-    /// Removes an agent and its tasks without notifying frameworks. There are two cases. An agent was unreachable for
-    /// too long, so frameworks were already told that its tasks are unreachable. Or the agent is disconnected and has
-    /// no tasks.
+    /// Removes an agent and its tasks without notifying frameworks. No notification is needed in the two cases that use
+    /// this. Either the agent was unreachable for too long, and frameworks were already told that its tasks are
+    /// unreachable. Or the agent is disconnected and has no tasks.
     pub(crate) fn forget_agent(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.take_agent(now, id) else { return };
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));

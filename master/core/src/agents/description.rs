@@ -47,8 +47,9 @@ impl Master {
         }
         let last = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
-        // The digest, a hash of the agent's task ids, cannot tell two tasks with the same id apart. So require that the
-        // agent has received the launch of every task. Otherwise an id in the digest could belong to an earlier task.
+        // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a launch never reached
+        // the agent, the same id in the digest could belong to an earlier task. So trust the digest only if the agent
+        // has received the launch of every task.
         let arrived = tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
         // The master must already know every executor that the agent reports. The registry does not record executors,
         // so a new leader needs the full report to learn their resources and roles.

@@ -124,8 +124,8 @@ impl Master {
         position
     }
 
-    /// Resends `Drain` to a reregistering agent, even if its drain is complete. The agent may have lost its checkpoint,
-    /// or received a launch that was sent before the drain began.
+    /// Resends `Drain` to a reregistering agent, even if the master considers the drain complete. The agent may have
+    /// lost its on-disk record of the drain. It may also have received a delayed launch, whose task it must now kill.
     pub(crate) fn repeat_drain(&mut self, link: LinkId, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };

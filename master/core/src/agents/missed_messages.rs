@@ -37,7 +37,8 @@ impl Master {
             // after its tasks were killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
-        // Answer once per framework, because each answer copies the `FrameworkInfo`.
+        // Send at most one `UpdateFramework` per framework, even if the agent lists a framework many times, because
+        // each message copies the `FrameworkInfo`.
         let mut answered = BTreeSet::new();
         for info in register
             .frameworks

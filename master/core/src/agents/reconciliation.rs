@@ -25,14 +25,15 @@ pub(super) struct RegistrationContext {
     pub(super) rebooted: bool,
     /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
     pub(super) given_up: bool,
-    /// The agent's resources that unknown tasks may use.
+    /// The agent's resources, used to validate reported tasks and executors that the master does not know yet. The
+    /// master ignores any resource of theirs whose kind is not in this list.
     pub(super) reportable: Resources,
 }
 
 /// The result of reconciling an agent's tasks.
 #[derive(Default)]
 pub(super) struct Reconciliation {
-    /// Log position of the command that adds to the registry the tasks that the agent reported and the registry lacked.
+    /// Log position of the entry that adds the agent's previously unknown tasks to the registry.
     pub(super) position: Position,
     /// Reported tasks whose ids have since been reused on other agents.
     pub(super) duplicates: Vec<(FrameworkId, TaskId)>,
@@ -55,8 +56,9 @@ impl Master {
             let key = (FrameworkId::from(task.framework_id.as_str()), TaskId::from(&info.task_id));
             let owner = self.frameworks.task(&key.0, &key.1);
             if owner.is_some_and(|task| task.agent != *id) {
-                // The task id is now in use on another agent, so this task is a duplicate and must be killed, unless it
-                // has already ended. The master acknowledges its updates like those of any unknown task.
+                // The framework has reused the task id on another agent, so this task is a duplicate and must be
+                // killed, unless it has already ended. The master then treats the duplicate as an unknown task, and
+                // acknowledges its status updates itself.
                 let latest = task.latest.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
                 if !mezzo_types::is_terminal(latest) {
                     settlement.duplicates.push(key);
@@ -78,8 +80,8 @@ impl Master {
         settlement
     }
 
-    /// Updates the master's state with a task that the agent reports. Returns the placement to persist if the registry
-    /// lacked the task.
+    /// Updates the master's state with a task that the agent reports. If the registry lacks the task, returns a record
+    /// of the task and its agent, which the caller must add to the registry.
     fn adopt(
         &mut self,
         now: Now,
@@ -202,9 +204,9 @@ impl Master {
         let aware = framework.partition_aware();
         let mut task = framework.task_mut(id)?;
         task.holds_resources = false;
-        // Check for a reboot first. The agent reports the sequence number of the last launch that it received, but does
-        // not sync that number to disk. After a reboot the number may be too low, so it cannot prove that the task
-        // never ran.
+        // A launch whose sequence number is above the last one that the agent received (`back.last`) never arrived,
+        // which means TASK_DROPPED. But check for a reboot first: the agent does not sync that number to disk, so after
+        // a reboot it may be too low, and the task may have run.
         let (precise, reason, message) = if back.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
         } else if task.launch > back.last {

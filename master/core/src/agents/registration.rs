@@ -173,12 +173,14 @@ impl Master {
             term: self.term,
             ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
             takes_digests: self.may_take_digests(),
-            // The master's I/O layer fills in the key, because this state machine cannot generate random numbers.
+            // The key that signs access tokens for this agent. It must be random, and this state machine cannot
+            // generate random numbers, so the master's I/O layer fills it in.
             token_key: Bytes::new(),
         };
-        // `Registered` tells the agent whether it may reregister with a digest (hash) of its tasks. That is allowed
-        // once the registry format version shows that all masters support digests. Wait until that version is
-        // committed; otherwise the next leader might not support digests.
+        // `Registered` tells the agent whether it may later reregister with a digest (hash) of its tasks instead of the
+        // full list. The master allows that if the registry's format version shows that all masters support digests. So
+        // delay the message until the log entry that set this version is committed. Otherwise the next leader might not
+        // support digests.
         let admitted = admitted.max(self.format_since());
         self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
         self.resend_missed_messages(link, &id, &register, settlement.duplicates);
@@ -204,9 +206,9 @@ impl Master {
                 }
                 agent.inherit_from(before);
             }
-            // The master has no record of the agent. It may have dropped the record in its current raft term, after
-            // sending launches to the agent. Launches are numbered, and the agent ignores numbers that it has already
-            // seen. So continue after the last number that the agent reports.
+            // The master has no record of the agent, but may have had one earlier in this raft term and sent it
+            // launches. Launches have sequence numbers, and the agent ignores numbers that it has already seen. So
+            // continue the numbering after the last launch that the agent reports.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -246,9 +248,9 @@ impl Master {
         Ok(())
     }
 
-    /// Adds the frameworks that run work on the agent but are unknown to the master, for example because the registry
-    /// was lost. They start disconnected. A framework with an invalid id or role is ignored: it could not subscribe,
-    /// and every later leader would load it from the registry.
+    /// Adds the frameworks that have tasks or executors on the agent but are unknown to the master, for example because
+    /// the registry was lost. They start disconnected. A framework with an invalid id or role is not added, because it
+    /// could never subscribe, yet would be stored in the registry and loaded by every later leader.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let floor = self.config.agent_reregister_timeout;
         let mut position = Position(0);

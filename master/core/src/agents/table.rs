@@ -37,11 +37,11 @@ pub(crate) struct Agents {
     /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
-    /// Connections of the agents that an operator deactivated.
+    /// The connections of deactivated agents: those whose resources an operator has excluded from offers.
     deactivated_links: BTreeSet<LinkId>,
     /// Agents that are known from the registry and have not reregistered since the master failover.
     recovered: BTreeSet<AgentId>,
-    /// Number of agents in `recovered` at the time when this master became the leader.
+    /// Number of agents that the registry listed and that had to reregister when this master became the leader.
     recovered_at_first: usize,
     removals: Removals,
     /// Unreachable agents with the time at which each was marked, oldest first.
@@ -205,7 +205,7 @@ impl Agents {
         &self.unreachable
     }
 
-    /// Bans the id of a removed agent.
+    /// Records a removed agent as gone, so that no agent can register with its id.
     pub(crate) fn ban(&mut self, id: AgentId, since_unix_ns: i64) {
         self.unban(&id);
         self.gone.insert(id.clone(), since_unix_ns);

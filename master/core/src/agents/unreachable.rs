@@ -137,8 +137,8 @@ impl Master {
         let Some(mut task) = framework.task_mut(id) else { return };
         // Do not release the task's resources here: the caller removes the whole agent from the allocator.
         task.holds_resources = false;
-        // Do not report a terminal task as unreachable. The agent still has its terminal update and resends it on
-        // return.
+        // Do not report a terminal task as unreachable. The agent keeps the task's terminal status update and resends
+        // it when it reconnects.
         if mezzo_types::is_terminal(task.state) {
             return;
         }

@@ -16,8 +16,8 @@ use crate::size;
 use crate::validation;
 
 impl Master {
-    /// Checks the caller, then processes the call and replies. The checks run in Mesos' order: unknown framework, not
-    /// subscribed, wrong stream.
+    /// Verifies the caller, then processes the call and replies. Like Mesos, it first checks that the framework is
+    /// known, then that it is subscribed, and then that the call carries the id of its current event stream.
     pub(crate) fn scheduler_call(
         &mut self,
         now: Now,
@@ -245,8 +245,8 @@ impl Master {
         }
         task.kill = Some(policy);
         let Some(agent) = self.agents.get(&task.agent) else { return true };
-        // The kill cannot overtake a launch that still waits for its commit, because messages to one agent stay in
-        // order.
+        // Send the kill without waiting for a log commit. If the task's launch is still waiting for its commit, the
+        // kill is queued behind it, because messages to one agent stay in order.
         if let Some(link) = agent.link() {
             let message = KillTask {
                 framework_id: framework.to_string(),

@@ -101,7 +101,8 @@ impl Master {
     }
 }
 
-/// Returns the fields that the log keeps for a completed framework: the id, to ban it, and the name, for display.
+/// Returns the part of `FrameworkInfo` that the replicated log keeps for a removed framework: the id, to prevent its
+/// reuse, and the name, for display.
 fn remembered(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     const NAME_CHARACTERS_MAX: usize = 255;
     v1::FrameworkInfo {

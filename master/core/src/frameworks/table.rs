@@ -121,7 +121,7 @@ impl Frameworks {
         self.completed.remove(id);
     }
 
-    /// Removes and returns a banned framework id if too many ids are banned.
+    /// If too many framework ids are banned from reuse, lifts one ban and returns that id.
     pub(crate) fn next_to_unban(&mut self) -> Option<FrameworkId> {
         self.completed.pop_surplus()
     }

@@ -22,8 +22,8 @@ use crate::timers::Timer;
 /// Default and maximum number of calls queued for one rate limit. Each queued call keeps its message in memory.
 pub const WAITING_MAX: usize = 100_000;
 
-/// Maximum memory of the calls queued for one rate limit, so that they cannot use up the memory that all API requests
-/// share.
+/// Maximum memory of the calls queued for one rate limit, in bytes. All API requests share one memory pool, and without
+/// this limit the queued calls could exhaust it.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// A rate limit for calls, with the capacity of its queue.
@@ -124,7 +124,8 @@ impl Master {
         call: Box<Call>,
         task_infos: Vec<Bytes>,
     ) {
-        // Verify the caller first, so that other clients cannot use up the framework's rate.
+        // Verify the caller before applying the rate limit. Otherwise any client could use up a framework's rate limit
+        // by sending calls with that framework's id.
         let id = match self.caller(stream, &call) {
             Ok(id) => id,
             Err(refusal) => return self.output.reply(request, Err(refusal)),
@@ -191,7 +192,8 @@ impl Master {
     fn carry_out(&mut self, now: Now, waiting: Waiting) {
         let Waiting { request, stream, call, task_infos, .. } = waiting;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
-        // Count the call before processing it, because the call may remove the framework and with it the counters.
+        // Update the principal's statistics before processing the call. A call such as TEARDOWN removes the framework,
+        // which can also remove these statistics.
         let principal = id.and_then(|id| self.principal_of(&id));
         let counts = principal.and_then(|principal| self.statistics.messages.get(&principal));
         if let Some(counts) = counts {

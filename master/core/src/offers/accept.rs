@@ -32,8 +32,8 @@ impl Master {
     /// Handles ACCEPT: validates the offers, then each operation against the remaining resources. Records the tasks in
     /// the registry and then sends them to the agent.
     ///
-    /// `task_infos` holds the raw bytes of the tasks, in order. If their number differs from the number of decoded
-    /// tasks, the tasks are re-encoded.
+    /// `task_infos` holds each task of the call as the framework encoded it, in order, for forwarding to the agent. If
+    /// it does not have exactly one entry per task, it is ignored and the master encodes the tasks itself.
     pub(crate) fn accept(
         &mut self,
         now: Now,

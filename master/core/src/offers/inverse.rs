@@ -18,8 +18,8 @@ use crate::offers::{agent_url, refuse_duration};
 use crate::timers::Timer;
 use crate::validation::MachineKey;
 
-/// Minimum time between a response and the next inverse offer (Mesos: the allocation interval). Prevents a busy loop if
-/// the response has no filter.
+/// Minimum time between a framework's response and the next inverse offer to it. Mesos waits for its allocation
+/// interval instead. The pause prevents a busy loop if the framework responds with `refuse_seconds` of zero.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Outstanding inverse offers and the frameworks' responses.

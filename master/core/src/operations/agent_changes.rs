@@ -111,8 +111,9 @@ impl Master {
         }
     }
 
-    /// Removes the operations of a removed agent. `told` is the state and message to report for pending operations;
-    /// `None` sends no status. Finished operations are reported with their existing status.
+    /// Removes the operations of a removed agent. If `told` is `Some`, frameworks receive a last status: pending
+    /// operations get the state and message in `told`, and finished operations keep their status. If `told` is `None`,
+    /// no status is sent.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,
@@ -134,7 +135,8 @@ impl Master {
         }
     }
 
-    /// Returns a registering agent's total: its reported total after operations, or else its configured resources.
+    /// Returns the total resources of a registering agent. These are the reported `total`, which includes dynamic
+    /// reservations and volumes, or the `configured` resources if `total` is empty.
     pub(crate) fn registered_total(
         configured: &Resources,
         total: &[v1::Resource],

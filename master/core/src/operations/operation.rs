@@ -10,7 +10,7 @@ use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
 /// An operation on an agent's resources, such as RESERVE. The master tracks it from the commit of its registry record
-/// until it has ended. If the operation has an id, the framework must also acknowledge the terminal status.
+/// until it has ended. An operation with an id is kept longer, until the framework acknowledges its terminal status.
 #[derive(Debug)]
 pub(crate) struct Operation {
     /// Identifies the operation between master and agent.
@@ -18,7 +18,8 @@ pub(crate) struct Operation {
     /// `None` if an operator requested the operation.
     pub(crate) framework: Option<FrameworkId>,
     pub(crate) agent: AgentId,
-    /// The operation, with the resources as offered. `id` is set if the framework requested feedback.
+    /// The operation as requested, with its resources in the form in which they were offered. `id` is set if the
+    /// framework wants status updates for the operation.
     pub(crate) info: v1::offer::Operation,
     /// The conversions that the operation applies to the agent's resources, without allocation roles.
     pub(crate) steps: Vec<Conversion>,
@@ -100,8 +101,9 @@ impl Operation {
         status(&self.info, &self.agent, state, Some(message))
     }
 
-    /// Returns the part of an agent's status that the master stores and forwards. The operation's memory budget was
-    /// charged before the status arrived, so the agent must not control its size.
+    /// Returns a copy of an agent's operation status that has a bounded size, for the master to store and forward. The
+    /// memory for statuses was charged to the principal's budget when the operation began, so an agent must not be able
+    /// to make a status arbitrarily large.
     pub(crate) fn reported_status(&self, reported: &v1::OperationStatus) -> v1::OperationStatus {
         let uuid = reported.uuid.as_ref();
         v1::OperationStatus {

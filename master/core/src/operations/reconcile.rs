@@ -30,8 +30,8 @@ impl Master {
                 .map(|o| self.latest(o))
                 .collect()
         } else {
-            // Answer only once for a known operation that the call lists repeatedly, because each answer copies the
-            // converted resources.
+            // If the call lists a known operation several times, answer only once, because each answer contains a copy
+            // of the operation's resulting resources.
             let mut answered = BTreeSet::new();
             let asked = call.operations.iter();
             asked

@@ -92,8 +92,8 @@ impl Master {
         }
     }
 
-    /// Acknowledges the operation statuses of a removed framework. Pending operations continue and are forgotten when
-    /// they end.
+    /// Acknowledges to the agents the operation statuses that a removed framework left unacknowledged, and removes
+    /// those operations. Pending operations continue, and are removed when they end.
     pub(crate) fn release_operations(&mut self, framework: &FrameworkId, uuids: &[Uuid16]) {
         for uuid in uuids {
             let Some(operation) = self.operations.get_mut(uuid) else { continue };

@@ -37,8 +37,9 @@ pub enum OperatorCommand {
     Deactivate(AgentId),
     /// Resumes offering the agent.
     Reactivate(AgentId),
-    /// Adds a master at `address` (`host:port`) and replies with [`Answer::Master`]. An existing master at that address
-    /// is removed, because it lost its data or is gone. `node_id` is ignored.
+    /// Adds a master at `address` (`host:port`) and replies with [`Answer::Master`]. The new master replaces any master
+    /// listed at that address, which must have lost its data or be gone. The given `node_id` is ignored, because the
+    /// leader assigns a new id.
     AddMaster(MasterRecord),
     /// Permanently removes the master with this node id.
     RemoveMaster(u64),

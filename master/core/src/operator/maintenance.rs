@@ -201,8 +201,8 @@ impl Master {
         self.maintenance.unavailability(self.agents.get(agent)?)
     }
 
-    /// Rejects a registration if the machine is down, and removes the agent if it is known. Returns the message and
-    /// whether the agent must shut down.
+    /// Checks whether a registering agent's machine is down for maintenance. If so, removes the agent if it is known,
+    /// and returns the rejection message and whether the agent must shut down.
     pub(crate) fn machine_is_down(
         &mut self,
         now: Now,

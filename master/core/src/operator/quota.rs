@@ -17,13 +17,14 @@ use crate::operator::Outcome;
 use crate::registry::is_no_quota;
 use crate::validation;
 
-/// Maximum number of roles with a quota. Each update copies the table.
+/// Maximum number of roles with a quota. The limit exists because each update copies all quotas.
 const QUOTAS_MAX: usize = 10_000;
 
 /// Maximum encoded size of all quotas.
 const QUOTAS_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum number of different resources in the guarantees of all quotas. The allocator sums them in a sorted list.
+/// Maximum number of different resource names in the guarantees of all quotas. The allocator sums the guarantees by
+/// name in a sorted list, which gets slow with many names.
 const GUARANTEED_NAMES_MAX: usize = 1000;
 
 /// Maximum number of resources, tasks, frameworks and offers that one UPDATE_QUOTA scans. The master repeats the whole
@@ -84,7 +85,8 @@ impl Master {
         for quota in &quotas {
             validation::quota_config(quota).map_err(Refusal::BadRequest)?;
         }
-        // Keep only the last quota of each role, because each quota costs a scan of all tasks and offers.
+        // If the call lists a role several times, keep only its last quota. Applying the earlier quotas would be wasted
+        // work, and each costs a scan of all tasks and offers.
         let mut quotas = quotas;
         let mut seen = BTreeSet::new();
         quotas.reverse();
@@ -138,7 +140,8 @@ impl Master {
         Ok(self.put_quotas(now, vec![none]))
     }
 
-    /// Checks that one call may change the quotas of this many roles. A single role is always allowed.
+    /// Checks that changing the quotas of `roles` roles in one call would not block the master for too long: each role
+    /// costs a scan of the whole cluster. A single role is always allowed.
     fn check_quota_work(&self, roles: usize) -> Result<(), String> {
         let on_agents: usize = self
             .agents
@@ -229,8 +232,8 @@ impl Master {
         position
     }
 
-    /// Applies validated quotas. Followers call this too, so that a new leader already knows each role's quota
-    /// consumption.
+    /// Stores validated quotas and passes them to the allocator. Followers call this too, so that a follower already
+    /// knows each role's quota consumption when it becomes the leader.
     pub(crate) fn adopt_quotas(&mut self, now: Now, quotas: Vec<QuotaConfig>) {
         if self.quotas.by_role.is_empty() {
             for id in self.agents.recovered().clone() {
@@ -248,8 +251,9 @@ impl Master {
         self.output.view(ViewChange::Quotas(self.quotas.by_role.clone()));
     }
 
-    /// Rescinds offers that exceed the new limit or are needed for the new guarantee. As in Mesos, this may rescind too
-    /// many; the resources are offered again immediately.
+    /// After a quota change, rescinds the role's offers that exceed its new limit, and other roles' offers whose
+    /// resources are needed for its new guarantee. As in Mesos, this may rescind more offers than necessary. That is
+    /// harmless, because the resources are offered again immediately.
     fn rescind_for_quota(&mut self, now: Now, quota: &QuotaConfig) {
         let Quota { guarantees, limits } = of(quota);
         let within = |role: &str| role == quota.role || is_strict_subrole(role, &quota.role);

@@ -12,7 +12,7 @@ use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::{Registry, is_default_weight};
 
-/// Maximum number of roles with a weight other than 1. Each update copies the table.
+/// Maximum number of roles with a weight other than 1. The limit exists because each update copies all weights.
 const WEIGHTS_MAX: usize = 10_000;
 
 /// Weights by role. Roles with the default weight of 1 have no entry.
@@ -22,8 +22,9 @@ pub(crate) struct Weights {
 }
 
 impl Weights {
-    /// Checks the size of the table after an update. `changed` is true for the roles that get an entry, and false for
-    /// the roles that get the default weight.
+    /// Checks that the number of stored weights stays within the limit after an update. `changed` maps each updated
+    /// role to `true` if its new weight is stored, and to `false` if the new weight is the default, which is not
+    /// stored.
     fn check_room(&self, changed: &BTreeMap<&str, bool>) -> Result<(), String> {
         let kept = self.by_role.keys().filter(|role| !changed.contains_key(role.as_str())).count();
         let count = kept + changed.values().filter(|has_entry| **has_entry).count();

@@ -3,8 +3,9 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 
-/// Maximum size of the data in a MESSAGE call. The master queues such messages until an agent's queue is half full, so
-/// the last message must fit into the other half; otherwise the master would close the agent's connection.
+/// Maximum size of the data in a MESSAGE call. The master drops such messages once its send queue to the agent is half
+/// full. A message queued just before that point must fit into the other half, because the master closes the agent's
+/// connection if the queue overflows.
 const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has

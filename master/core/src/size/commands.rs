@@ -4,7 +4,8 @@ use prost::Message;
 
 use crate::operator::OperatorCommand;
 
-/// Maximum size of a command in the replicated log, in bytes. The limits for all kinds of records are lower.
+/// Maximum size of a command in the replicated log, in bytes. Each kind of registry record has a lower limit of its
+/// own, so a single record always fits.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
 /// Checks that an operator command is small enough for the replicated log.

@@ -9,8 +9,8 @@ use super::tasks::description_bytes;
 /// Fixed memory overhead of an agent, excluding its AgentInfo, reservations and volumes.
 const AGENT_BYTES: usize = 10 << 10;
 
-/// Memory overhead of one agent resource, for the copies in the allocator and the API view (the copy of the state that
-/// serves reads). The encoded resource can be as small as 20 bytes.
+/// Memory that one resource of an agent takes in addition to its encoded size, which can be as small as 20 bytes. It
+/// covers the copies in the allocator and in the API view (the copy of the state that serves reads).
 const RESOURCE_BYTES: usize = 800;
 
 /// Memory overhead of one range or set item.
@@ -31,11 +31,12 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
 /// Memory that the allocator needs for each level of a role, in bytes. The role `eng/web` has two levels.
 const ROLE_BYTES: usize = 1 << 10;
 
-/// Memory of a role that is not charged to its tasks and executors. Enough for a role with three short levels.
+/// Allowance for the memory of a role: a task or executor is charged only for the part above this value. A role with
+/// three short levels, such as `eng/web/prod`, stays below it.
 const UNCHARGED_ROLE_BYTES: usize = 4 << 10;
 
-/// Returns the memory that the allocator needs for a role, in bytes. Each ancestor of the role also has an entry, with
-/// copies of its name.
+/// Returns the memory that the allocator needs for a role, in bytes. The allocator keeps an entry for each level of the
+/// role (`eng` and `eng/web`), and each entry stores the name twice.
 pub(crate) fn of_role(role: &str) -> usize {
     role.split('/').count() * (ROLE_BYTES + 2 * role.len())
 }
@@ -49,7 +50,8 @@ pub(crate) fn of_held_role(role: &str) -> usize {
 /// Fixed memory overhead of a task: its record, its entries in the indexes, and its first status.
 const TASK_RECORD_BYTES: usize = 640;
 
-/// Returns the number of bytes that a task counts against the memory budget of its principal, without large statuses.
+/// Returns the number of bytes that a task counts against the memory budget of its principal. Large status updates are
+/// charged separately.
 pub(crate) fn of_task(task: &v1::TaskInfo) -> usize {
     TASK_RECORD_BYTES + 2 * task.task_id.value.len() + description_bytes(task)
 }

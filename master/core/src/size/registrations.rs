@@ -24,11 +24,12 @@ const RETURNED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 /// at launch.
 pub(crate) const USED_RANGES_MAX: usize = 5000;
 
-/// Maximum memory of the decoded tasks in one message of an agent. Agents keep their lists below half of this limit.
+/// Maximum memory that the tasks in one message from an agent may take once decoded. A correct agent never reports more
+/// than half of this amount.
 const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
 
-/// Maximum number of tasks and executors in one registration. Agents hold at most 16,000; agents of earlier releases
-/// had no limit.
+/// Maximum number of tasks and executors in one registration. An agent limits itself to 16,000. This limit is higher
+/// because agents of earlier releases had no limit of their own.
 const REPORTED_MAX: usize = 50_000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -45,8 +46,9 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
 }
 
-/// Checks the memory that an agent's task lists take when they are decoded, and removes the tasks that cannot be
-/// measured. The tasks arrive as bytes, so the limit for decoding the message does not cover them.
+/// Checks how much memory the tasks that an agent reports would take once decoded. Removes each task whose `TaskInfo`
+/// is malformed or too large to decode. The `TaskInfo`s are embedded as opaque bytes, so the memory limit for decoding
+/// the enclosing message does not cover them.
 pub(crate) fn reported_tasks<'a>(
     lists: impl IntoIterator<Item = &'a mut Vec<AgentTask>>,
 ) -> Result<(), String> {

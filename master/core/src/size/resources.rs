@@ -9,7 +9,8 @@ use prost::Message;
 /// Maximum size of an agent's resources, including reservations and volumes.
 pub(crate) const AGENT_RESOURCES_BYTES_MAX: usize = 2 << 20;
 
-/// Maximum number of reservations and volumes on an agent. Each offer and task is compared with them.
+/// Maximum number of reservations and volumes on an agent. The master scans all of them for each offer and each task on
+/// that agent.
 const AGENT_RESOURCES_MAX: usize = 2000;
 
 /// Maximum number of reservations and volumes that one top-level role, with its subroles, may have on one agent.
@@ -89,7 +90,7 @@ pub(super) fn agent_resources(resources: &[v1::Resource], measure: Measure) -> R
     ))
 }
 
-/// Checks how many reservations and volumes the roles of one agent have, and how large they are.
+/// Checks the number and the size of the reservations and volumes that each top-level role has on one agent.
 fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {

@@ -11,8 +11,8 @@ use crate::operations::is_terminal;
 /// Number of operation states.
 pub const OPERATION_STATES: usize = 10;
 
-/// Operation counts as in Mesos: a gauge for each non-terminal state and a counter for each terminal state. Copies of
-/// [`Statistics`](super::Statistics) share them.
+/// Numbers of operations by type and state. As in Mesos, each non-terminal state has a gauge and each terminal state
+/// has a counter. All clones of [`Statistics`](super::Statistics) share these numbers.
 #[derive(Debug, Default)]
 pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES]);
 

@@ -13,13 +13,15 @@ use prost::Message;
 use crate::master::Master;
 use crate::tasks::{reported_resources, reported_role};
 
-/// Maximum number of (removed framework, role) pairs whose resources the master counts for a registering agent. No
-/// memory budget covers these resources.
+/// Limits the resources that the master tracks for still-running tasks of removed frameworks on a registering agent.
+/// The value is the maximum number of (framework, top-level role) pairs. The limit is needed because these records are
+/// not charged to any principal's memory budget.
 const HOLDERS_MAX: usize = 100;
 
 impl Master {
-    /// Releases the resources of a removed framework's task or executor once the agent reports its end. For older
-    /// agents, which send no such report, it releases them immediately.
+    /// Keeps the resources of a removed framework's task or executor allocated until the agent reports that the
+    /// framework's tasks have ended. Agents of earlier releases send no such report, so their resources are released
+    /// immediately.
     pub(crate) fn release_when_ended(
         &mut self,
         now: Now,

@@ -119,7 +119,8 @@ impl Master {
         self.send_event(stream, event, Position(0));
     }
 
-    /// Reconciles the executors that a registering agent reports. The agent is added to the allocator afterwards.
+    /// Updates the master's executor records to match the executors that a registering agent reports. Does not update
+    /// the allocator, because the caller adds the agent to the allocator afterwards.
     pub(crate) fn settle_executors(
         &mut self,
         id: &AgentId,
@@ -263,7 +264,8 @@ impl Master {
     /// Forwards SHUTDOWN to the executor's agent. As in Mesos, it is not retried.
     pub(crate) fn shut_executor_down(&mut self, framework: &FrameworkId, call: &call::Shutdown) {
         let agent = self.agents.get(AgentId::from(&call.agent_id));
-        // Forward only known ids. A made-up id could be large enough to overflow the queue of any agent.
+        // Forward the call only for a known executor. Otherwise a framework could send a huge made-up executor id to
+        // any agent, and overflow the master's send queue to that agent.
         let executor = (framework.clone(), ExecutorId::from(&call.executor_id));
         let agent = agent.filter(|agent| agent.executors().contains_key(&executor));
         let Some(link) = agent.and_then(|agent| agent.link()) else { return };

@@ -16,7 +16,8 @@ impl Master {
     /// Reconciles the listed tasks (explicit), or all known tasks if the list is empty (implicit).
     pub(crate) fn reconcile(&mut self, now: Now, id: &FrameworkId, call: &call::Reconcile) {
         if !call.tasks.is_empty() {
-            // Answer once per known task, because each answer copies the stored status.
+            // If the call lists a known task several times, answer only once, because each answer copies the stored
+            // status.
             let mut answered = BTreeSet::new();
             for asked in &call.tasks {
                 let task = &asked.task_id.value;

@@ -11,9 +11,10 @@ use crate::master::Master;
 use crate::tasks::LaunchPosition;
 use crate::{size, validation};
 
-/// Returns the allocation role that the resources name, unless that role is invalid. The allocator's memory for a role
-/// grows with the square of its depth. The framework's own `roles` always pass, because earlier releases allowed longer
-/// names.
+/// Returns the allocation role in resources that an agent reports, or `None` if the role is missing or invalid.
+/// Validation limits the role's length, because the allocator's memory for a role grows with the square of its nesting
+/// depth. A role in `roles`, the framework's own roles, is not validated, because it may date from a release that
+/// allowed longer names.
 pub(crate) fn reported_role(
     resources: &[v1::Resource],
     roles: &BTreeSet<String>,
@@ -22,9 +23,9 @@ pub(crate) fn reported_role(
     (roles.contains(role) || validate_role(role).is_ok()).then(|| role.clone())
 }
 
-/// Parses the resources of a task or executor and allocates them to `role`. Omits the kinds of resources that are
-/// missing from the agent's `total`, because adding up many different kinds takes quadratic time. A list that is
-/// invalid or too large for a launch counts as empty.
+/// Parses the resources that an agent reports for a task or executor, and sets `role` as their allocation role. Omits
+/// each kind of resource that the agent's `total` lacks: an agent could invent many kinds, and summing them takes
+/// quadratic time. Returns no resources if the list is invalid or exceeds the size limits of a launch.
 pub(crate) fn reported_resources(
     list: &[v1::Resource],
     total: &Resources,
@@ -34,13 +35,15 @@ pub(crate) fn reported_resources(
         return Resources::new();
     }
     let exists = |resource: &Resource| match resource.value {
-        // The agent may have restarted with less of a resource than its tasks use.
+        // Keep the resource if the agent has any amount of it. The agent may have restarted with a smaller amount than
+        // its tasks use.
         Value::Scalar(_) => {
             let value = Value::Scalar(Scalar::from_thousandths(1));
             total.contains_resource(resource)
                 || total.contains_resource(&Resource { value, ..resource.clone() })
         }
-        // The agent may have restarted with other ports. `size::registration` limits the number of ranges.
+        // Keep the task's ports even if the agent has restarted with other port ranges. This is cheap, because
+        // `size::registration` limits the number of reported ranges.
         Value::Ranges(_) => total.iter().any(|own| own.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
@@ -48,8 +51,9 @@ pub(crate) fn reported_resources(
 }
 
 impl Master {
-    /// Returns the agent's resources that newly reported tasks and executors may use. Ranges are left out once the
-    /// master stores too many ranges from earlier reports, because the limit per registration does not cover those.
+    /// Returns the agent's resources that newly reported tasks and executors may use. Omits range resources, such as
+    /// ports, once the master stores too many ranges from this agent's earlier reports. Otherwise an agent could
+    /// accumulate ranges by registering repeatedly, staying within the limit for one registration each time.
     pub(crate) fn reportable_resources(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::new() };
         let tasks = agent.tasks().iter().filter_map(|key| self.frameworks.task(&key.0, &key.1));
@@ -66,8 +70,9 @@ impl Master {
         agent.total().filter(|resource| !matches!(resource.value, Value::Ranges(_)))
     }
 
-    /// Returns the part of a reported task that the master may store, or `None` if the task is to be ignored. Without
-    /// room in its principal's memory budget, a known task loses its details and an unknown task is ignored.
+    /// Returns the part of a task reported by an agent that the master may store, or `None` to ignore the task. If the
+    /// task does not fit into its principal's memory budget, a known task is reduced to its task and executor ids, and
+    /// an unknown task is ignored.
     pub(crate) fn storable_task(
         &self,
         framework_id: &FrameworkId,

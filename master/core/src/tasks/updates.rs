@@ -166,8 +166,9 @@ impl Master {
 
     /// Handles ACKNOWLEDGE, which must name the status update that awaits acknowledgement.
     ///
-    /// A terminal task is removed from the registry first, and only then may the agent forget it. Because of this
-    /// order, a task that is unknown to both the registry and the agent has certainly ended.
+    /// For a terminal update, the master first commits the task's removal from the registry, and only then forwards the
+    /// acknowledgement, which lets the agent forget the task. So an agent never forgets an ended task that the registry
+    /// still lists, and a new leader cannot mistake that task for a lost task.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);

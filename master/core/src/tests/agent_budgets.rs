@@ -93,7 +93,8 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     assert!(!forgotten.iter().any(|id| knows(&cluster, id)));
     assert!(kept.iter().all(|id| knows(&cluster, id)), "the most recent agents are kept");
 
-    // An agent whose record was dropped can reregister under its id, and a new leader enforces the same limit.
+    // An agent that was removed to stay within the memory budget can reregister under its old id, even after a
+    // failover.
     let mut cluster = cluster.fail_over();
     assert_eq!(register(&mut cluster, 500, "bob", Some(&idle[0])), Ok(idle[0].clone()));
 }
@@ -171,7 +172,8 @@ fn budget_suffices_for_a_large_cluster() {
     );
 }
 
-/// The attack: reported tasks that consist of empty list elements, which grow a hundredfold when they are decoded.
+/// A compromised agent could report tasks with long lists of nearly empty elements. Such tasks are small when encoded,
+/// but take a hundred times more memory when decoded.
 #[test]
 fn limits_decoded_size_of_reported_tasks() {
     let reported = |mebibytes: usize| {
@@ -179,7 +181,8 @@ fn limits_decoded_size_of_reported_tasks() {
         let volumes = vec![volume; (1 << 20) / size_of::<v1::Volume>()];
         let container = v1::ContainerInfo { volumes, ..v1::ContainerInfo::default() };
         let info = v1::TaskInfo { container: Some(container), ..v1::TaskInfo::default() };
-        // Protobuf merges concatenated messages, and appends their lists.
+        // Concatenated protobuf messages decode as one message with all their list elements. So `mebibytes` copies
+        // decode to a task with that many MiB of volumes.
         let task_info = info.encode_to_vec().repeat(mebibytes).into();
         mezzo_proto::internal::v1::AgentTask { task_info, ..Default::default() }
     };

@@ -92,7 +92,8 @@ fn limits_memory_of_reported_tasks_and_executors() {
         let framework = cluster.master.frameworks.get(&id.value).expect("known");
         framework.tasks().iter().map(|task| task.bytes()).sum()
     };
-    // The agent first enlarges known tasks, and then reports large unknown tasks.
+    // The first agent reports 50 small tasks, and then reports them again with 100 KB names. A second agent then
+    // reports new tasks with 200 KB names. The stored size must stay bounded each time.
     for name_bytes in [1, 100_000, 200_000] {
         let agent = u64::from(name_bytes == 200_000);
         report(&mut cluster, agent, Register { tasks: tasks(name_bytes), ..Register::default() });
@@ -158,7 +159,7 @@ fn charges_tasks_and_executors_for_deep_roles() {
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
     assert!((1..20).contains(&cluster.registry.placements.len()));
 
-    // A registration without the tasks frees the budget.
+    // The agent registers again without the tasks. That frees the memory budget, which its executors then fill.
     let executors = (0..50).map(|number| executor(&id.value, &format!("e{number}"), deep(number)));
     report(&mut cluster, 0, Register { executors: executors.collect(), ..Register::default() });
     let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();

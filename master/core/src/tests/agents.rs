@@ -118,8 +118,8 @@ fn task_is_gone_after_host_reboot() {
     assert_eq!(statuses[0].message(), "the agent's host was restarted");
 }
 
-/// A power loss can erase the agent's record of its last launch. The master must then not report TASK_DROPPED, which
-/// would wrongly claim that the task never ran.
+/// An agent remembers the sequence number of the last launch that it received, but a power loss can erase that number.
+/// After a reboot, the master must therefore not conclude that the task never reached the agent (TASK_DROPPED).
 #[test]
 fn ignores_stale_launch_position_after_reboot() {
     let (mut cluster, stream, _, link, agent) = with_task(true);

@@ -248,7 +248,7 @@ fn authorizes_destroy_by_actual_creator() {
     let total = Resources::from_proto(&volume("bob")).expect("valid");
     let destroy = v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Destroy as i32),
-        // The caller falsely claims to be the creator.
+        // The request names ann as the creator of the volume, although bob created it.
         destroy: Some(v1::offer::operation::Destroy { volumes: volume("ann") }),
         ..v1::offer::Operation::default()
     };
@@ -259,7 +259,8 @@ fn authorizes_destroy_by_actual_creator() {
     may_operate(&acls(), Some("ann"), &destroy, &own).expect("ann may destroy her own volume");
 }
 
-/// Authorization parses the executor's container once for each task, so it must not run on a group of any size.
+/// Authorization parses the executor's container once for each task of a group. That is slow for a huge group, so the
+/// size check must reject such a group first.
 #[test]
 fn measures_a_task_group_before_authorizing_its_tasks() {
     let mut cluster = cluster();

@@ -100,7 +100,8 @@ fn known(master: &Master) -> String {
     known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     known += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     known += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
-    // Include quota consumption, which also counts agents that have not reregistered yet.
+    // Include each role's quota consumption in the comparison. Even a new leader has it, because it counts the tasks
+    // and reservations of agents that have not reregistered yet.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
         known += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));

@@ -173,8 +173,8 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(cluster.registry.placements.len(), 1);
-    // The sequence numbers of launches must continue where they stopped, because an agent ignores numbers that it has
-    // already seen.
+    // The next launch must get a higher sequence number than the last launch that the agent reported, because an agent
+    // ignores numbers that it has already seen.
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
     let messages = cluster.take_messages(link);
@@ -208,7 +208,8 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
 }
 
-/// The framework reused a task id after the agent that runs the original task was pruned from the registry.
+/// An agent is pruned from the registry, and the framework reuses the id of that agent's task on another agent. When
+/// the first agent returns, the master must kill the older task.
 #[test]
 fn kills_older_task_with_duplicate_id() {
     let (mut cluster, stream, id, link, agent) = with_task(true);

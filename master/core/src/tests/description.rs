@@ -104,8 +104,8 @@ fn digest_mismatch_requests_task_list() {
         returns(&id, &agent, &[]),
         returns(&id, &agent, &["t", "u"]),
         Register { boot_id: "boot-2".to_owned(), ..good.clone() },
-        // The agent reports that it has received no launch. Its task `t` must therefore be an older task with the same
-        // id.
+        // The digest matches, but the agent claims that it never received a launch. Its task `t` then cannot be the
+        // task `t` that the master launched, so the master must ask for the task list.
         Register { last_launch: Some(LaunchPosition::default()), ..good.clone() },
         unknown,
     ];

@@ -1,4 +1,5 @@
-//! Messages wait for the log entries that they depend on, including entries caused by other clients.
+//! Tests that the master sends a message only after the log entries that the message depends on are committed, even if
+//! another framework or agent caused those entries.
 
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;

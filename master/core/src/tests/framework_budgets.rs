@@ -136,7 +136,8 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     assert!(register(200, 0), "an agent without such frameworks");
 }
 
-/// Jenkins and Spark create many frameworks, and hundreds of thousands of tasks are common.
+/// The default memory budget of a principal must hold 10,000 frameworks and 500,000 tasks. Such numbers are realistic,
+/// because Jenkins and Spark create many frameworks.
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.frameworks.budget_bytes_max();

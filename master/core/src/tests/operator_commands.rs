@@ -166,7 +166,8 @@ fn quota_limit_applies_across_failover() {
     cluster.update(link, &id, "ended", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "ended", 1);
 
-    // The agent has not reregistered with the new leader, which takes the role's consumption from the registry.
+    // After the failover, the old agent does not reregister. The new leader must still count that agent's tasks towards
+    // the quota, using the registry, and offer only the rest of the quota on a new agent.
     let mut cluster = cluster.fail_over();
     let back = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
     let (stream, _) = cluster.framework(back);
@@ -383,7 +384,7 @@ fn drain_with_mark_gone_removes_agent_when_drained() {
         "{messages:?}"
     );
 
-    // An idle agent is marked gone immediately.
+    // A drain with `mark_gone` marks an agent without tasks as gone immediately.
     let (link, idle) = cluster.agent("cpus:8;mem:1024");
     done(&mut cluster, drain(&idle, true));
     assert!(cluster.master.agents.is_gone(idle.as_str()));
@@ -626,7 +627,7 @@ fn forwards_framework_updates_to_agents() {
     assert_eq!(told.framework_info.as_ref(), Some(&info));
     assert_eq!(*after, Position(cluster.log.len() as u64));
     assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
-    // A returning agent gets the update only if its FrameworkInfo is outdated.
+    // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is outdated.
     cluster.input(Input::LinkClosed { link });
     for (known, messages) in [(&framework_info(true), 1), (&info, 0)] {
         let known = v1::FrameworkInfo { id: Some(id.clone()), ..known.clone() };

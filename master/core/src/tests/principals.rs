@@ -124,8 +124,9 @@ fn register(
     }
 }
 
-/// A framework may subscribe with an id that the master does not know, as after restoring a backup. The master then
-/// never issues that id, and no framework can exhaust the id counter.
+/// A framework may subscribe with an id that the master does not know, for example after a restore from a backup. The
+/// master must then never issue that id to another framework. An id far ahead of the id counter is rejected, so that a
+/// framework cannot exhaust the counter.
 #[test]
 fn framework_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
@@ -289,7 +290,8 @@ fn forged_framework_id_does_not_exhaust_counter() {
     cluster.register_knowing(&agent, "cpus:4;mem:1024", vec![invented]);
     assert_eq!(cluster.framework(framework_info(true)).1.value, "c-0000");
 
-    // Simulate a counter that a forged id has already exhausted, which earlier releases allowed.
+    // Simulate a cluster of an earlier release, in which a forged framework id has already pushed the id counter to its
+    // maximum. New frameworks must still get distinct ids.
     cluster.master.ids.counters().next_framework = u64::MAX;
     let ids = [(); 2].map(|()| cluster.framework(framework_info(true)).1.value);
     assert!(ids[0] != ids[1] && ids[0].len() < 20, "{ids:?}");

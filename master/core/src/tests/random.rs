@@ -59,7 +59,8 @@ enum Step {
     Pong {
         agent: usize,
     },
-    /// Reregisters an agent, with or without its tasks from the registry.
+    /// Reregisters an agent. If `tasks` is true, the agent reports the tasks that the registry lists for it; otherwise
+    /// it reports no tasks.
     Return {
         agent: usize,
         tasks: bool,
@@ -137,7 +138,7 @@ fn for_executor(info: mezzo_proto::v1::TaskInfo) -> mezzo_proto::v1::TaskInfo {
     mezzo_proto::v1::TaskInfo { command: None, executor: Some(executor), ..info }
 }
 
-/// Returns the agent's report of a task from the registry.
+/// Builds the entry with which an agent would report the task in `placement` (a registry record) as running.
 fn running(placement: &Placement) -> AgentTask {
     let info = task(&placement.task_id, &placement.agent_id, "cpus:1");
     let info = mezzo_proto::v1::TaskInfo { resources: placement.resources.clone(), ..info };
@@ -202,7 +203,7 @@ fn play(steps: &[Step]) -> String {
         config.registry_max_agent_count = 1;
         config.registry_max_agent_age = Duration::from_secs(3600);
     });
-    // CPUs of each agent, tracked so that agents never shrink.
+    // Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs than before.
     let mut sizes = [8u8; 4];
     let mut frameworks: Vec<(StreamId, mezzo_proto::v1::FrameworkId)> = Vec::new();
     let mut agents: Vec<(LinkId, String)> = Vec::new();
@@ -371,7 +372,7 @@ fn play(steps: &[Step]) -> String {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// `Cluster` checks the invariants after every input.
+    /// Needs no assertion for the invariants, because `Cluster` checks them after every input.
     #[test]
     fn any_order_of_inputs_keeps_the_invariants(
         steps in proptest::collection::vec(step(), 1..120),

@@ -8,8 +8,8 @@ use mezzo_types::UNATTENDED;
 use super::cluster::{Running, framework_info, running};
 use crate::Input;
 
-/// Regression test: a detached task's terminal update was never acknowledged, so its agent could not be drained and its
-/// framework stayed for a year.
+/// Regression test: an unattended framework has no scheduler, so the terminal status update of its task was never
+/// acknowledged. The task's agent could then not be drained, and the master kept the framework for a year.
 #[test]
 fn master_acknowledges_updates_of_unattended_framework() {
     let Running { mut cluster, stream, id, link, .. } = running();

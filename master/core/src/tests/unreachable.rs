@@ -242,8 +242,9 @@ fn late_pong_cancels_queued_removal() {
     let mut scene = scene(true, slow);
     let (first, _) = scene.cluster.agent(RESOURCES);
     scene.cluster.input(Input::LinkClosed { link: first });
-    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit. The agent of
-    // `scene` answers pings until then and falls silent afterwards, so it has to wait in the queue.
+    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit for marking
+    // agents unreachable. The agent of `scene` answers pings until then and falls silent afterwards, so the rate limit
+    // delays marking it unreachable.
     for _ in 0..40 {
         scene.cluster.advance(secs(15));
         scene.pong();

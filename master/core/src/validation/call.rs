@@ -4,8 +4,8 @@ use mezzo_proto::v1::FrameworkId;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::Type;
 
-/// Checks a call's type, the body for that type, and `framework_id`. The error text completes "Failed to validate
-/// scheduler::Call: …".
+/// Checks that a call has a type, the body for that type, and a suitable `framework_id`. The caller prefixes the error
+/// text with "Failed to validate scheduler::Call: ".
 pub fn scheduler_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());

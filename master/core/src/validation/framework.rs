@@ -12,7 +12,8 @@ pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
     known: Option<&Framework>,
 ) -> Result<(), String> {
-    // Check the size first, because other errors quote the invalid values.
+    // Check the size first. The other checks quote invalid values in their errors, so a huge value would produce a huge
+    // error message.
     crate::size::framework_info(info)?;
     match known {
         Some(known) => copies(info, known)?,
@@ -45,7 +46,7 @@ pub(crate) fn framework_info(
 /// messages, in bytes: enough for 5 KiB to each of 50,000 agents.
 const COPIES_BYTES_MAX: usize = 256 << 20;
 
-/// Checks the memory that the master needs to send a changed FrameworkInfo to the framework's agents.
+/// Rejects a changed `FrameworkInfo` if sending a copy to each of the framework's agents would take too much memory.
 fn copies(info: &v1::FrameworkInfo, known: &Framework) -> Result<(), String> {
     if info == known.info() {
         return Ok(());
@@ -99,7 +100,8 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
             info.roles.join(", ")
         ));
     }
-    // Earlier releases allowed longer role names. A framework with such a role must still be able to resubscribe.
+    // Validate only the roles that the framework does not have yet. Earlier releases allowed longer role names, and a
+    // framework with such a role must still be able to resubscribe.
     let is_new = |role: &String| known.is_none_or(|known| !known.roles().contains(role));
     for role in roles_of(info).into_iter().filter(is_new) {
         mezzo_types::validate_role(&role)

@@ -5,7 +5,7 @@ use mezzo_proto::v1;
 use mezzo_types::{Resources, Scalar};
 
 /// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be infinity or at least the
-/// requested amount. The error text completes "task '…' has ".
+/// requested amount. The caller prefixes the error text with "task '…' has ".
 pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), String> {
     for (name, limit) in &task.limits {
         let request = match name.as_str() {

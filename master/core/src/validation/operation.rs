@@ -13,7 +13,7 @@ pub(crate) struct Context<'a> {
     pub(crate) caller: Caller<'a>,
     /// The caller's principal, if known.
     pub(crate) principal: Option<&'a str>,
-    /// The agent's total, including pending operations.
+    /// The agent's total resources, as they will be once all pending operations are applied.
     pub(crate) total: &'a Resources,
     /// Volumes that tasks on the agent use, without allocation roles.
     pub(crate) used: &'a Resources,
@@ -90,7 +90,8 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
     principal(resource, "reservations[].principal", named, context)
 }
 
-/// Checks that a caller with a principal names that principal in its reservations and volumes.
+/// Checks that `named`, the principal in a reservation or volume, is the caller's own principal. A caller without a
+/// principal may name any principal.
 fn principal(
     resource: &Resource,
     field: &str,

@@ -132,9 +132,9 @@ pub(crate) async fn invoke(
     uninterrupted(audited).await
 }
 
-/// Runs an audited request to its end, even if the client disconnects. Otherwise a client could fill the log with
-/// interrupted requests. Log lines about interrupted requests must not be rate-limited, because an interrupted request
-/// may have been carried out.
+/// Runs an audited request to its end, even if the client disconnects. Otherwise each disconnect would write an
+/// "interrupted" line to the audit log, and a client could flood the log with these lines. They cannot be rate-limited,
+/// because an interrupted request may have changed the cluster.
 pub(super) async fn uninterrupted<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> T {

@@ -1,5 +1,6 @@
-//! Authorization of operator calls. The core authorizes actions on frameworks, tasks and resources, because it
-//! knows their owners. Lists are filtered instead of denied.
+//! Authorization of operator calls. Actions on frameworks, tasks and resources are not checked here but in the core,
+//! which knows their owners. Calls that return lists are never denied; their responses omit the items that the caller
+//! may not see.
 
 use mezzo_authorization::{Action, Denied};
 use mezzo_proto::v1::master::Call;
@@ -17,7 +18,8 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
             let mut roles = roles.map(|info| info.role.as_deref().unwrap_or(UNRESERVED_ROLE));
-            // The core trims the names, so check the trimmed names.
+            // The core strips surrounding whitespace from role names before it sets their weights, so authorize the
+            // stripped names.
             roles.try_for_each(|role| one(Action::UpdateWeights, role.trim()))
         }
         Type::UpdateQuota => {

@@ -1,6 +1,8 @@
-//! Sends every framework, operator and agent call with each field in turn larger than a log entry.
+//! Tests that an oversized field cannot break the leader. Each framework, operator and agent call is sent once per
+//! field, with that field made larger than a log entry.
 //!
-//! Calls and fields come from the protobuf descriptors. A new call needs a template here.
+//! The lists of calls and fields come from the protobuf descriptors. When you add a call to the API, add a valid
+//! example of it (a template) to this file.
 
 use std::collections::BTreeMap;
 
@@ -260,7 +262,7 @@ impl World {
     }
 }
 
-/// Builds a registration. Only a returning agent has an id and may have tasks.
+/// Builds an agent's `Register` message. Only an agent that reregisters has an `id` and may have `tasks`.
 fn register(
     id: Option<&str>,
     frameworks: Vec<v1::FrameworkInfo>,
@@ -308,8 +310,9 @@ impl Schema {
     }
 
     /// Calls `visit` once for each string or bytes field that the messages in `templates` can contain. `visit` gets the
-    /// field's name and a copy of a template in which that field is oversized. A submessage is added to a template only
-    /// if no template contains it already. Returns the number of fields visited.
+    /// field's name and a copy of a template in which that field is oversized. For a field in a submessage, prefers a
+    /// template that already has the submessage, and otherwise adds the submessage. Returns the number of fields
+    /// visited.
     fn enlarge(
         &self,
         name: &str,
@@ -324,8 +327,8 @@ impl Schema {
         };
         for add_parts in [false, true] {
             for template in templates {
-                // At the top level, enlarge only the submessages that the template has. The other submessages belong to
-                // other call types.
+                // A call has one submessage field for each call type. Enlarge only the submessages that this template
+                // sets, because the other submessages belong to other call types.
                 for field in &self.0[name].field {
                     if let Some(part) = part_of(template, field)
                         && field.r#type() == Type::Message
@@ -548,6 +551,7 @@ fn leader_survives_oversized_agent_registrations() {
     }];
     let message =
         register(Some("c-S7"), vec![framework], vec![told(&v1::TaskInfo { resources, ..task })]);
-    // The master ignores a kind of resource that the agent does not have, so this record fits.
+    // The master drops a task's resource if the agent has no resource of that kind. The huge resource therefore never
+    // reaches the log, and the connection stays open.
     assert_eq!(bring(message, "a task with huge resources"), (false, true));
 }

@@ -15,7 +15,8 @@ use crate::registry::store::{
     WEIGHTS,
 };
 
-/// Number of ids to skip beyond the highest known id if the counters are lost.
+/// If the counters from which new ids are assigned are lost, they restart this far above the highest id in the
+/// remaining records. The gap avoids reusing an id whose record was lost too.
 const IDS_SKIPPED: u64 = 1000;
 
 pub(super) fn repair_registry(
@@ -116,7 +117,7 @@ pub(super) fn repair_operations_and_settings(
     }
 }
 
-/// Repairs the masters' records.
+/// Drops the invalid records from the registry's list of masters, and adds the consequences to `report`.
 pub(super) fn repair_masters(masters: &mut Records, report: &mut RepairReport) {
     if retain(masters, MASTERS, report) {
         report.consequences.push(

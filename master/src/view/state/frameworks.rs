@@ -37,7 +37,8 @@ impl State {
     pub(super) fn complete_framework(&mut self, id: &FrameworkId, unix_ns: i64) {
         let Some(index) = self.framework_index.get(id) else { return };
         let mut tasks: Vec<TaskId> = index.tasks.keys().cloned().collect();
-        // Sort by id, so that the retained history is deterministic.
+        // Sort the tasks by id. The history keeps only the tasks that were completed last, and that choice must not
+        // depend on the iteration order of a hash map.
         tasks.sort();
         let executors: Vec<_> = index.executors.keys().cloned().collect();
         for task in tasks {

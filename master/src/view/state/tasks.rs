@@ -183,7 +183,8 @@ struct TaskChange<'a> {
     status: Option<Arc<v1::TaskStatus>>,
 }
 
-/// Returns the TASK_UPDATED event for a change. As in Mesos, only new states and check results cause an event.
+/// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has a new state, or if
+/// the status carries the result of a check or health check.
 fn event_data(
     known: &TaskIndex,
     framework: &Arc<FrameworkFacts>,

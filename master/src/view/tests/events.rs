@@ -148,7 +148,7 @@ async fn emits_events_for_same_changes_as_mesos() {
     let mut mirror = Mirror::new(&view, Encoding::Json);
     let running = task("f", "t", "a", TaskState::TaskRunning);
     view.apply(ViewChange::Task(running.clone()));
-    // A repeated state causes no event, but a check result does.
+    // An update that repeats the task's state causes no event, unless it carries a health check result.
     view.apply(ViewChange::Task(running.clone()));
     view.apply(framework("f"));
     let mut checked = running.clone();
@@ -229,7 +229,8 @@ async fn disconnects_only_slow_subscriber() {
     assert!(cut.to_string().contains("subscribe again"), "{cut}");
 }
 
-/// Regression test: each subscriber could take all 64 MiB of buffered events, and keep them by not reading.
+/// Regression test: a subscriber could take all 64 MiB of buffered events at once. If its client then stopped reading,
+/// those events stayed in memory.
 #[tokio::test]
 async fn subscriber_takes_large_backlog_in_parts() {
     let view = View::default();
@@ -246,7 +247,8 @@ async fn subscriber_takes_large_backlog_in_parts() {
     }
 }
 
-/// Regression test: a subscriber that stayed behind kept its permissions after the ACLs had changed.
+/// Regression test: an ACL change must disconnect every subscriber. A subscriber that always had unread events used to
+/// stay connected, and so kept its old permissions.
 #[tokio::test]
 async fn disconnects_subscriber_that_has_unread_events() {
     let view = View::default();
@@ -257,7 +259,8 @@ async fn disconnects_subscriber_that_has_unread_events() {
     assert_eq!(watch.records().await, Err(CloseReason::Oldest));
 }
 
-/// Regression test: a SUBSCRIBE that waited while the ACLs changed kept the old permissions for as long as it lasted.
+/// Regression test: if the ACLs changed after a SUBSCRIBE call had arrived but before its subscriber was registered,
+/// the subscription kept the old permissions.
 #[tokio::test]
 async fn subscriber_gets_acls_that_changed_while_it_waited() {
     let view = View::default();
@@ -271,7 +274,8 @@ async fn subscriber_gets_acls_that_changed_while_it_waited() {
     assert!(futures::poll!(Box::pin(watch.records())).is_pending(), "the framework is hidden");
 }
 
-/// Regression test: each stalled subscriber could keep a different batch of 4096 large events in memory.
+/// Regression test: batches were limited only to 4096 events, not by size. Each stalled subscriber could therefore keep
+/// a different huge batch in memory.
 #[tokio::test]
 async fn subscriber_takes_burst_of_large_events_in_parts() {
     let view = View::default();

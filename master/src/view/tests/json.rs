@@ -429,7 +429,8 @@ fn task_pagination_matches_full_list() {
     view.apply(framework("f"));
     for number in 0..200_u32 {
         let mut task = task("f", &number.to_string(), "a", TaskState::TaskRunning);
-        // Start times are unordered and often equal; one task has no status.
+        // Give the tasks start times that are out of order and often equal, and leave one task without a status, to
+        // test how `/tasks` sorts them.
         task.statuses[0].timestamp = Some(f64::from(number * 7 % 10));
         if number == 50 {
             task.statuses.clear();

@@ -71,6 +71,7 @@ fn reads_are_consistent_and_do_not_block_writer() {
     let median = |times: &[Duration]| times[times.len() / 2];
     let (alone, beside) = (median(&alone), median(&beside));
     println!("a change takes {alone:?} alone and {beside:?} beside readers (median)");
-    // If readers held the lock while encoding, a change would take milliseconds.
+    // Concurrent readers must not slow down changes much. If readers held the view's lock while encoding a response, a
+    // change would wait for milliseconds.
     assert!(beside < alone * 10 + Duration::from_micros(100), "{alone:?} alone, {beside:?} beside");
 }

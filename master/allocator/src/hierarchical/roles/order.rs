@@ -13,10 +13,11 @@ use crate::Sorter;
 /// `SmallVec` without a heap allocation.
 const LEVELS: usize = 4;
 
-/// A node's unique sort key among its siblings. The smallest rank is served first.
+/// The unique sort key of a role or framework among its siblings in the role tree. The sibling with the smallest rank
+/// gets the next offer.
 ///
-/// Each field packs two 64-bit numbers, with the more significant number in the upper half. That saves comparisons:
-/// every allocation compares about a dozen ranks, and most of them start with equal numbers.
+/// The key consists of four 64-bit numbers, packed in pairs so that one comparison covers two numbers. That is faster,
+/// because every allocation compares about a dozen ranks, and their first numbers are usually equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// The primary sort key.
@@ -24,8 +25,8 @@ pub(super) struct Rank {
     /// The upper 64 bits are the priority. Roles with an unmet quota guarantee come first, and roles at their quota
     /// limit come last. In between, [`Sorter::Priority`] puts higher weights first.
     ///
-    /// The lower 64 bits are the dominant share or, under [`Sorter::Random`], the random time drawn for the node. They
-    /// hold the bits of a non-negative `f64`, which sort like its value.
+    /// The lower 64 bits are the dominant share. [`Sorter::Random`] uses a random number instead (`Node::turn`), which
+    /// shuffles the siblings. Either value is stored as the bits of a non-negative `f64`, which sort like the number.
     pub(super) turn_and_share: u128,
     /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that nodes with equal
     /// shares take turns. The lower 64 bits are the node's position when the siblings are sorted by name.
@@ -37,7 +38,8 @@ fn pair(first: u64, second: u64) -> u128 {
 }
 
 impl RoleTree {
-    /// Re-sorts all nodes if a change of the cluster's total resources may have changed the order of shares.
+    /// Re-sorts all roles and frameworks if the cluster's total resources changed in a way that can reorder their
+    /// dominant shares.
     pub(in super::super) fn refresh(&mut self) {
         if self.cluster.rescale() {
             let ids = Vec::from_iter(self.nodes.iter().map(|(at, _)| NodeId(at as u32)));
@@ -178,12 +180,14 @@ impl RoleTree {
         }
     }
 
-    // `Sorter::Random` draws a random time, the *turn*, for each node on a virtual clock. The sibling with the earliest
-    // turn gets the next offer. A node's turns form a Poisson process whose rate is the node's weight. Each sibling
-    // therefore gets offers in proportion to its weight, independently of earlier offers.
+    // `Sorter::Random` works like a race on a simulated clock. Each node's sort key, its *turn*, is the simulated time
+    // of its next offer, and the sibling with the earliest turn wins. After an offer, the turn advances by an
+    // exponentially distributed random delay with mean 1 / weight (a Poisson process). Each sibling therefore gets
+    // offers in proportion to its weight, independently of earlier offers.
 
-    /// After the client (a framework in a role) got an offer, draws a new random time for its next offer. Does the same
-    /// for its ancestors in the role tree.
+    /// Implements `Sorter::Random`: after `client` (a framework in a role) got an offer, moves it back in the
+    /// allocation order by adding a random amount to its sort key, `turn`. Does the same for its ancestors in the role
+    /// tree.
     pub(super) fn take_turns(&mut self, client: NodeId) {
         let mut id = client;
         while id != ROOT {
@@ -196,8 +200,9 @@ impl RoleTree {
         }
     }
 
-    /// Under [`Sorter::Random`], draws the time of the next offer for a node that starts to want offers. The time is
-    /// counted from the parent's latest offer, so that a node gains no advantage from having been idle.
+    /// Under [`Sorter::Random`], gives a node that starts to want offers a random sort key (`turn`); the smallest key
+    /// gets the next offer. The new key is above that of the sibling that got the latest offer. Otherwise a node that
+    /// was idle would keep its old, small key and get many offers in a row.
     fn join(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         let time = self.nodes[node.parent.at()].time;

@@ -7,9 +7,11 @@ use std::iter::Peekable;
 use super::NodeId;
 use super::order::Rank;
 
-/// Sibling nodes, sorted by rank. Machines are usually similar, so a node that gets an offer usually moves from the
-/// front to the end. Ranks that arrive in ascending order are therefore kept in a queue, where both steps take constant
-/// time. All other ranks go into a B-tree.
+/// The children of one node of the role tree, sorted by rank, which is the order in which they get offers.
+///
+/// Offers are usually of similar size, so the child that gets an offer usually goes from the lowest share to the
+/// highest: from the front to the end. Ranks that arrive in ascending order are therefore kept in a queue, where such a
+/// move takes constant time. All other ranks go into a B-tree.
 #[derive(Debug, Default)]
 pub(super) struct Siblings {
     /// Entries that were inserted in ascending order. An entry removed from the middle remains as a tombstone (`None`).

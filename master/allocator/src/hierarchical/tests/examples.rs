@@ -369,7 +369,8 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     allocator.check_invariants().unwrap();
-    // The volume is offered to framework g although f's tasks use it.
+    // The shared volume is still in the outstanding offer to framework `g`, so the next offer to `f` does not include
+    // it.
     recover(&mut allocator, at(30), "f", "s", &room(1, 64).allocate("web"), None);
     let lines = allocate(&mut allocator, at(2000));
     assert_eq!(lines, ["f web s cpus:1; mem:64"]);
@@ -402,7 +403,7 @@ fn converts_allocated_and_free_resources() {
     recover(&mut allocator, at(2), "f", "s", &rest, None);
     allocator.convert_available(at(2), &agent, &[step(64)]).unwrap();
     assert_eq!(allocate(&mut allocator, at(20)), ["f web s cpus:4; mem:128; mem(web):128"]);
-    // A framework cannot convert resources that it does not hold.
+    // A framework cannot apply an operation, such as RESERVE, to resources that are not allocated to it.
     let stranger = allocator.convert_allocated(at(21), &"g".into(), &agent, steps);
     assert!(stranger.is_err());
     allocator.check_invariants().unwrap();
@@ -574,7 +575,8 @@ fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
         a.add_framework(at(ms), &framework.into(), of(principal));
         decline(&mut a, at(ms), framework);
     }
-    // The filter of A used up the budget of `bob`, so only the filter of B expires early.
+    // The decline filter of A used up the memory budget of the principal `bob`, so the filter of B was cut to 5 s. The
+    // filters of A and of C (principal `ann`) last the full hour. At 5000 ms, even the filter of B is still active.
     assert_eq!(allocate(&mut a, at(5000)), NONE);
     a.remove_framework(&"A".into());
     decline(&mut a, at(6000), "B");
@@ -590,11 +592,13 @@ fn roles_without_reservations_share_one_scan_of_an_agent() {
     let total: Resources = (0..400).map(|number| reserved(room(1, 0), &format!("o{number}"))).sum();
     add_agent(&mut a, at(0), "s1", total.clone());
     add_agent(&mut a, at(0), "s2", total + reserved(room(1, 0), "z"));
-    // A scan for each role would use up the first pass before it reaches the second agent.
+    // One allocation pass may do only a limited amount of work. If the allocator scanned the 400 reservations of `s1`
+    // once for each of the 1000 roles, the pass would end before it reached `s2`.
     assert_eq!(allocate(&mut a, at(0)), ["A z/web s2 cpus(z):1"]);
 }
 
-/// Takes minutes if each change adds up the allocations of all frameworks.
+/// Performance test: would take minutes if the allocator summed the allocations of all 10,000 frameworks on the agent
+/// whenever one framework releases resources.
 #[test]
 fn handles_an_agent_with_many_frameworks() {
     let mut a = allocator();
@@ -641,7 +645,8 @@ fn revive_of_several_roles_keeps_the_decline_filters_of_other_roles() {
     assert_eq!(roles, ["x", "z"]);
 }
 
-/// Takes minutes if each release copies the agent's resources once per kind of resource.
+/// Performance test: would take minutes if the allocator copied the agent's whole resource list for each of its 2000
+/// kinds of resources whenever resources are released.
 #[test]
 fn handles_an_overcommitted_agent_with_many_kinds_of_resources() {
     let mut a = allocator();

@@ -13,7 +13,8 @@ fn task((cpus, mem): Demand) -> Resources {
     room(cpus, mem)
 }
 
-/// Launches one task per sufficient offer until no task fits. Returns the number of tasks per user.
+/// Runs the allocator on a cluster of size `total`. A user launches one task from each offer that is large enough,
+/// until no more tasks fit. Returns the number of tasks per user.
 fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
     let config = AllocatorConfig { min_allocatable: Vec::new(), ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);

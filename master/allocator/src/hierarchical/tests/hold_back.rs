@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// Returns a quantity of CPUs.
 fn amounts(cpus: u32) -> mezzo_types::Quantities {
     room(cpus, 0).quantities()
 }
@@ -58,7 +57,7 @@ fn holds_back_agent_after_waiting_time() {
 fn hold_back_expires_and_has_cooldown() {
     let mut a = contended(Some(Duration::from_secs(10)));
     // Only two of the four tasks end, so the agent never has enough free for `large`. The CPU that is freed at second 1
-    // is still offered; at second 11 the agent is held back.
+    // is offered to `small`. By second 11, `large` has waited 10 s, so the allocator withholds the second CPU for it.
     for second in [1, 11] {
         recover(&mut a, at(second * 1000), "small", "s1", &room(1, 100).allocate("r"), None);
         let offers = allocate(&mut a, at(second * 1000));
@@ -67,8 +66,9 @@ fn hold_back_expires_and_has_cooldown() {
     assert_eq!(a.poll_timeout(), Some(at(21_000).mono_ns));
     assert_eq!(allocate(&mut a, at(21_000)), ["small r s1 cpus:1; mem:100"]);
 
-    // After a hold-back has expired, the agent cannot be held back again for 90 s, nine times the hold-back time. A
-    // framework that never gets its large offer thus cannot starve small frameworks.
+    // Holding the agent back for `large` (not offering it to other frameworks) timed out at second 21. The agent cannot
+    // be held back again for 90 s, nine times that timeout. A framework that never gets its large offer thus cannot
+    // starve small frameworks.
     recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);

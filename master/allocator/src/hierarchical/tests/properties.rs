@@ -104,7 +104,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Like `event`, but includes resource conversions.
+/// Like `event`, but also generates events that reserve and unreserve resources.
 fn event_or_operation() -> impl Strategy<Value = Event> {
     prop_oneof![
         6 => event(),
@@ -252,8 +252,9 @@ impl Play {
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
-                // Check that this particular allocation contains the resource. The allocator would also accept the
-                // conversion if the framework held the resource through another allocation.
+                // Convert (reserve or unreserve) only if this allocation contains the CPU. The allocator would also
+                // accept the call if the framework held the CPU through another allocation, but the test could then not
+                // update `given`.
                 let here = given.resources.convert(steps).is_ok();
                 if here
                     && allocator
@@ -348,9 +349,9 @@ proptest! {
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
-            // Skip adding a framework a second time, because that could remove it from a role. The allocator then
-            // resets the framework's count of allocations, which breaks ties, but the reference implementation does
-            // not.
+            // Skip adding a framework a second time, because that could remove it from a role. The allocator would then
+            // reset the framework's allocation count, and the reference implementation would not. That count breaks
+            // ties between equal shares, so their results would differ.
             if let Event::AddFramework { framework, .. } = event
                 && !known.insert(*framework)
             {

@@ -180,7 +180,8 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Returns the expected consumption: unreserved CPUs that the role's subtree holds, plus its reservations.
+/// Returns the CPUs that should count against the role's quota, in thousandths: the unreserved CPUs allocated to the
+/// role and its subroles, plus their reserved CPUs.
 fn consumed(role: &str, given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let below = |of: &str| of == role || of.starts_with(&format!("{role}/"));
     let cpus = |resources: &Resources| resources.cpus().thousandths();

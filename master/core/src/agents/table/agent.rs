@@ -54,7 +54,7 @@ pub(crate) struct Agent {
     /// Time since which the agent is unreachable.
     pub(super) unreachable_since_unix_ns: Option<i64>,
     /// Time at which the agent disconnected. When a principal's memory budget is used up, the master drops the records
-    /// of its longest-disconnected agents. `None` excludes this agent from that.
+    /// of its longest-disconnected agents. `None` means that this agent's record is not a candidate for dropping.
     pub(super) away_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
@@ -76,8 +76,9 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Creates an agent without tasks. `total_resources` lists its resources including dynamic reservations and
-    /// volumes, and is empty if they equal the configured resources.
+    /// Creates the record of an agent without tasks. `total` is the agent's resources, including dynamic reservations
+    /// and volumes. `total_resources` is the same in protobuf form, or empty if it equals the resources in `info`; it
+    /// is used only to compute the record's size.
     pub(crate) fn new(
         id: AgentId,
         info: v1::AgentInfo,
@@ -190,8 +191,8 @@ impl Agent {
         }
     }
 
-    /// Returns the agent's total after the conversions. Fails if the agent lacks the consumed resources, or if its
-    /// record would become too large.
+    /// Returns the total resources that the agent would have after `steps`, the steps of an operation such as RESERVE.
+    /// Fails if the agent lacks the resources that the steps consume, or if its record would become too large.
     pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, String> {
         let total = self.total.convert(steps).map_err(|error| error.to_string())?;
         size::converted_resources(&self.total, &total)?;

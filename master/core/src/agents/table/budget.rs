@@ -27,8 +27,8 @@ const BYTES_MAX: usize = 1000 << 20;
 /// about 700 agents per second. The limit is a token bucket whose burst size is the whole budget.
 const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
 
-/// Maximum number of different custom scalar resources among the agents of one principal. The allocator keeps
-/// cluster-wide sums by name in sorted lists, and scans these lists in every pass.
+/// Maximum number of different custom scalar resource names among the agents of one principal. Each name slows down
+/// every allocation pass, because the allocator scans lists that hold a cluster-wide sum for each name.
 const NAMES_MAX: usize = 1000;
 
 /// Returns the names of the agent's scalar resources, except for the standard resources such as `cpus`.
@@ -53,7 +53,7 @@ struct Budget {
     /// State of the token bucket that limits how fast the principal registers new agents: the monotonic time at which
     /// the bucket will be full again.
     rested_ns: u64,
-    /// Number of agents that have each of the [`custom_names`].
+    /// For each custom scalar resource name (see [`custom_names`]), the number of the principal's agents that have it.
     names: BTreeMap<ResourceName, usize>,
 }
 
@@ -185,8 +185,9 @@ impl Agents {
         Ok(None)
     }
 
-    /// Checks that a known agent with tasks may register with a record of `bytes`. Such an agent may exceed the budget,
-    /// so that it keeps its tasks, but not without limit: an agent can invent its tasks.
+    /// Checks that a known agent with tasks may reregister with a record that takes `bytes` of memory. Rejecting the
+    /// agent would lose its tasks, so its principal may use up to twice the memory budget. A limit is still needed,
+    /// because a malicious agent can report tasks that do not exist.
     pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), String> {
         let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |of| of.bytes);
         let more = bytes.saturating_sub(agent.bytes);
@@ -202,7 +203,8 @@ impl Agents {
         ))
     }
 
-    /// Checks the number and length of the resource names that a registering agent adds to those of its principal.
+    /// Checks that a registering agent keeps its principal within the limits on custom resource names: the number of
+    /// different names among the principal's agents, and the length of each name.
     pub(crate) fn check_resource_names(
         &self,
         principal: &Option<Arc<str>>,

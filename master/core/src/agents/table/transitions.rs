@@ -31,24 +31,26 @@ impl Agent {
         self.last_launch
     }
 
-    /// Applies an operation to the total, on the assumption that the operation will succeed.
+    /// Applies an operation, such as RESERVE, to the agent's total resources before the agent has confirmed it.
     pub(crate) fn begin_operation(&mut self, steps: &[Conversion]) {
         if let Ok(total) = self.total.convert(steps) {
             self.total = total;
         }
     }
 
-    /// Applies an operation that has succeeded to the confirmed resources.
+    /// Applies an operation that the agent reported as successful to `confirmed`, the agent's total resources without
+    /// pending operations.
     pub(crate) fn confirm_operation(&mut self, steps: &[Conversion]) {
         match self.confirmed.convert(steps) {
             Ok(confirmed) => self.confirmed = confirmed,
-            // The agent applied an operation that does not fit the master's record of its resources, so that record is
-            // wrong. The agent's next registration corrects it.
+            // The agent confirmed an operation that cannot be applied to the resources that the master has recorded for
+            // it, so that record is wrong. The agent's next registration corrects the record.
             Err(_) => self.doubtful = true,
         }
     }
 
-    /// Records that an operation failed. The caller must then correct the total.
+    /// Records that an operation, such as RESERVE, failed on the agent. The agent's total resources still include the
+    /// operation's result, so the caller must fix them with `correct_total`.
     pub(crate) fn fail_operation(&mut self) {
         self.doubtful = true;
     }
@@ -77,7 +79,8 @@ impl Agent {
         *self.ending.entry(framework.clone()).or_default() += resources;
     }
 
-    /// Removes and returns the resources that a removed framework held.
+    /// Stops counting the resources that the tasks and executors of a removed framework held on this agent while they
+    /// shut down. Returns those resources.
     pub(crate) fn take_ending(&mut self, framework: &FrameworkId) -> Option<Resources> {
         self.ending.remove(framework)
     }

@@ -12,15 +12,16 @@ use mezzo_types::FrameworkId;
 /// 50).
 const COMPLETED_MAX: usize = 10_000;
 
-/// Banned ids and their indexes. Bans are numbered in the order in which this master learns of them. The ids do not
-/// give that order, because frameworks can choose their ids and end in any order.
+/// The ids of removed frameworks, which are banned from reuse. Each ban gets a sequence number, so that the oldest ban
+/// can be found. Sorting by id would not do that, because frameworks can choose their ids and end in any order.
 #[derive(Default)]
 pub(super) struct Bans {
     ids: BTreeSet<FrameworkId>,
-    /// The principal and the number of each ban.
+    /// For each banned id: the principal of the removed framework, and the ban's sequence number.
     details: BTreeMap<FrameworkId, (Option<String>, u64)>,
     by_number: BTreeMap<u64, FrameworkId>,
-    /// The numbers of each principal's bans. Unauthenticated frameworks count as one principal.
+    /// The sequence numbers of the bans, grouped by the principal of the removed framework. Unauthenticated frameworks
+    /// count as one principal.
     by_principal: BTreeMap<Option<String>, BTreeSet<u64>>,
     next_number: u64,
 }

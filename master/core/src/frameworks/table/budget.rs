@@ -37,12 +37,13 @@ fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
     roles_of(info).iter().map(|role| size::of_role(role)).sum()
 }
 
-/// Maximum work of checking one agent against all frameworks of a principal, as [`allocation_work`] counts it. The
-/// allocator cannot interrupt the search for a framework that takes an agent's resources.
+/// Maximum sum of [`allocation_work`] over all frameworks of one principal. The allocator cannot pause while it checks
+/// one agent against all frameworks, so without a limit one principal could stall the master.
 const WORK_MAX: usize = 50_000;
 
-/// Returns the work of checking whether one agent can be offered to the framework. Each level of a role, each amount in
-/// a minimum offer size and each offer constraint counts as 1. Regular expressions add to that.
+/// Estimates the allocator's cost of checking whether one agent can be offered to the framework. The cost is 1 for each
+/// component of a role name (2 for `eng/web`), each amount in a minimum offer size, and each offer constraint.
+/// Constraints with regular expressions cost more.
 fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> usize {
     let levels: usize = roles_of(info).iter().map(|role| role.split('/').count()).sum();
     let amounts: usize = info
@@ -61,7 +62,7 @@ fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -
 pub(super) struct FrameworkBudgets {
     by_principal: BTreeMap<Option<String>, usize>,
     bytes_max: usize,
-    /// Sum of [`allocation_work`] over the frameworks of each principal.
+    /// Estimated allocator cost ([`allocation_work`]) of all frameworks of each principal.
     work_by_principal: BTreeMap<Option<String>, usize>,
 }
 
@@ -74,7 +75,8 @@ pub(crate) struct FrameworkBytes {
     pub(super) info: usize,
     /// Size of the framework's tasks, executors and operations.
     tasks: usize,
-    /// The framework's [`allocation_work`], which has its own budget.
+    /// Estimated cost of the framework in the allocator ([`allocation_work`]). It is not a size in bytes, and counts
+    /// against a separate limit.
     work: usize,
 }
 
@@ -156,7 +158,8 @@ impl FrameworkBudgets {
         }
     }
 
-    /// Checks that `more` additional [`allocation_work`] fits into the principal's budget.
+    /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator cost
+    /// ([`allocation_work`]) grows by `more`.
     fn check_work(&self, principal: Option<&str>, more: usize) -> Result<(), String> {
         let used = self.work_by_principal.get(&principal.map(str::to_owned)).copied();
         let wanted = used.unwrap_or_default() + more;
@@ -198,8 +201,8 @@ pub(crate) fn owner(principal: Option<&str>) -> String {
 }
 
 impl Frameworks {
-    /// Checks that a framework's description fits the budget. A known framework always passes if its description does
-    /// not grow.
+    /// Checks that a framework's `FrameworkInfo` and offer constraints fit into its principal's budgets for memory and
+    /// for allocator work. A known framework always passes if it needs no more of either than before.
     pub(crate) fn check_budget(
         &self,
         known: Option<&Framework>,
@@ -227,8 +230,9 @@ impl Frameworks {
         self.budgets.check(framework.principal.as_deref(), more)
     }
 
-    /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. Reports may fill
-    /// twice the budget, because the principal can have used up its budget while the agent was away.
+    /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. The limit here
+    /// is twice the memory budget of the framework's principal: the task is already running, and other tasks may have
+    /// used up the budget while the agent was disconnected.
     pub(crate) fn has_room_for_report(&self, framework: &FrameworkId, bytes: usize) -> bool {
         let Some(framework) = self.by_id.get(framework) else { return false };
         let used = self.budgets.by_principal.get(&framework.principal).copied().unwrap_or_default();

@@ -101,7 +101,7 @@ impl Framework {
         &self.offers
     }
 
-    /// Returns the framework's operations that have an id.
+    /// Returns the operations, such as RESERVE, for which the framework set an operation id to get status updates.
     pub(crate) fn operations(&self) -> &OperationsOfFramework {
         &self.operations
     }

@@ -1,4 +1,4 @@
-//! LAUNCH: validates tasks, takes their resources from the offers and places them.
+//! LAUNCH: validates tasks, takes their resources from the offers and records the tasks on their agent.
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{RunTask, master_to_agent};

@@ -8,7 +8,8 @@ use super::transaction::AcceptTransaction;
 use crate::master::Master;
 use crate::validation;
 
-/// Maximum number of unacknowledged operations per framework. Each is stored in the log and on an agent.
+/// Maximum number of unacknowledged operations per framework. The limit exists because each such operation takes space
+/// in the registry and on an agent.
 const OPERATIONS_MAX: usize = 10_000;
 
 /// Maximum memory of an agent's unacknowledged operations. The agent reports them in its registration message, which is
@@ -128,8 +129,8 @@ impl Master {
                 })?;
             (left, operation.converted())
         } else {
-            // This trial conversion only improves the error message. It uses resources without allocation roles, so
-            // that a failure does not mention those roles.
+            // Try the operation first on a copy of the resources without allocation roles, and discard the result. If
+            // the operation fails, the error message is then not cluttered with those roles.
             transaction
                 .remaining
                 .unallocated()

@@ -140,8 +140,8 @@ impl Master {
                     let tasks = operation.launch.map(|l| l.task_infos).unwrap_or_default();
                     let mut bytes = launched.into_iter();
                     for mut task in tasks {
-                        // If the health check type had to be inferred, the raw bytes no longer match the task, so
-                        // discard them.
+                        // The agent normally gets the task in the encoding that the framework sent. If
+                        // `infer_health_check` changes the task, that encoding is outdated, so discard it.
                         let received = bytes.next();
                         let received = if infer_health_check(&mut task) { None } else { received };
                         self.launch(now, transaction, task, received);
@@ -167,8 +167,9 @@ impl Master {
         }
     }
 
-    /// Subtracts `wanted`, which must be available, from the unused resources of the offers. If more tasks use a shared
-    /// volume than the offers have copies of it, the extra copies are charged to the framework in the allocator.
+    /// Subtracts `wanted`, which must be available, from the unused resources of the offers. A shared volume is
+    /// allocated once for each task that uses it. If the offers have no copy of the volume left, an additional copy is
+    /// allocated to the framework.
     pub(super) fn take(&mut self, transaction: &mut AcceptTransaction, wanted: &Resources) {
         let more = wanted.shared().without(&transaction.remaining.shared());
         if !more.is_empty() {
@@ -248,7 +249,8 @@ pub(super) fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
     operations.iter().map(tasks_in).map(|(launched, grouped)| launched + grouped).sum()
 }
 
-/// Returns the numbers of tasks in `launch` and in `launch_group`. Their raw bytes arrive in this order.
+/// Returns the numbers of tasks in the operation's `launch` and `launch_group` fields. The list of encoded tasks that
+/// accompanies an ACCEPT has the tasks of `launch` first, then those of `launch_group`.
 fn tasks_in(operation: &v1::offer::Operation) -> (usize, usize) {
     let launched = operation.launch.as_ref().map_or(0, |l| l.task_infos.len());
     let grouped = operation.launch_group.as_ref().map_or(0, |l| l.task_group.tasks.len());

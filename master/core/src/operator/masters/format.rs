@@ -128,8 +128,9 @@ impl Master {
                 changed.push(node_id);
             }
         }
-        // Earlier registry formats did not persist `release` and `format`. So write the records of all masters when the
-        // feature first becomes available, and only the changed records afterwards.
+        // The fields `release` and `format` may be written to the registry only once the cluster supports
+        // `Feature::MasterVersions`. So write the records of all masters when that feature becomes available, and only
+        // the changed records afterwards.
         let were_written = self.may(Feature::MasterVersions);
         self.raise_format();
         if self.may(Feature::MasterVersions) {

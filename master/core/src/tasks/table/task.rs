@@ -104,7 +104,7 @@ impl Task {
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
         self.bytes = size::of_task(info) + size::of_held_role(&self.role);
-        // The stored resources each repeat the role, even if the framework omitted it.
+        // Each stored resource holds a copy of the role name, even if the framework did not set the role in `info`.
         self.bytes += info.resources.len() * self.role.len();
     }
 
@@ -199,7 +199,7 @@ impl Task {
         }
     }
 
-    /// Returns a view update with the task's state and `status`.
+    /// Returns an update for the API view (the copy of the state that serves reads) with the task's state and `status`.
     pub(crate) fn news(&self, status: Option<Arc<TaskStatus>>) -> TaskDelta {
         TaskDelta {
             framework: self.framework.clone(),
