@@ -58,7 +58,8 @@ impl Acceptor {
 
     /// Performs the TLS handshake. Returns the connection and the principal of the client certificate, if any.
     ///
-    /// The caller must apply a timeout. All reads go through the stream that `wrap` returns.
+    /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its own stream type
+    /// around the socket, below the TLS layer. The handshake already reads through that wrapper.
     ///
     /// # Errors
     /// The client does not use TLS, has a certificate from an untrusted CA, or does not trust this server.
@@ -91,8 +92,9 @@ impl Acceptor {
 }
 
 impl Identity {
-    /// Returns the principal that a server will see for this process: the credential's principal if the server checks
-    /// credentials (`knows_credentials`), otherwise the principal of the certificate.
+    /// Returns the principal as which a server will authenticate this process. That is the principal of this process's
+    /// credential, if it has one and the server checks credentials (`knows_credentials`). Otherwise it is the common
+    /// name of this process's certificate.
     pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
         let credential = self.auth_header().header().as_ref().and_then(Credential::shown);
         if let Some(credential) = credential.filter(|_| knows_credentials) {

@@ -17,8 +17,8 @@ use crate::authenticator::Principal;
 /// Token lifetime. Callers use a token immediately; the margin allows for clock skew.
 const LIFETIME_S: u64 = 300;
 
-/// Key length, equal to the HMAC digest length. Older masters send no key, and an empty key would accept forged
-/// tokens.
+/// Required key length, equal to the HMAC digest length. The length is enforced because older masters send an empty
+/// key, with which anyone could sign valid tokens.
 const KEY_BYTES: usize = 32;
 
 #[derive(Serialize, Deserialize)]

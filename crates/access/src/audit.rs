@@ -29,7 +29,7 @@ impl Audited {
         Self::by(caller.name(), order)
     }
 
-    /// Like [`new`](Self::new), for a principal without an HTTP request.
+    /// Like [`new`](Self::new), but takes the principal's name, for code that has no `Caller`.
     pub fn by(principal: Option<&str>, mut order: String) -> Self {
         order.truncate(truncated(&order).len());
         order.shrink_to_fit();
@@ -37,7 +37,7 @@ impl Audited {
         Self { principal, order, is_noted: false }
     }
 
-    /// Logs the outcome. Refusals are subject to [`may_log_refusal`].
+    /// Logs the outcome of the request. Log lines about refused requests are rate-limited by [`may_log_refusal`].
     pub fn ended<T, E: Display>(mut self, outcome: &Result<T, E>) {
         self.is_noted = true;
         let Self { principal, order, .. } = &self;
@@ -46,7 +46,8 @@ impl Audited {
                 tracing::info!(target: "mezzo::audit", principal, order, "request carried out")
             }
             Err(reason) => {
-                // Log the reason as a string, which the logger quotes, so that callers cannot inject log lines.
+                // The reason may contain text from the client. Convert it to a string, because the logger quotes and
+                // escapes strings. A newline in the reason then cannot forge a log line.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
                 if may_log_refusal(Some(principal), principal.len() + order.len() + reason.len()) {

@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(shown(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");
         assert_eq!(shown(), "Bearer second");
-        // The file is empty while it is being replaced.
+        // Simulate a token file that is briefly empty while it is rewritten. The previous token must stay in use.
         std::fs::write(&file, "").expect("written");
         assert_eq!(shown(), "Bearer second");
     }

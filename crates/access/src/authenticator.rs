@@ -23,8 +23,8 @@ use crate::{
     TokenKeys,
 };
 
-/// The only gRPC method of masters and agents that needs no authentication. Streaming methods, including health
-/// watches and reflection, would let anonymous clients hold memory indefinitely.
+/// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
+/// reflection do need it: they are streams, so an anonymous client could keep them open and tie up memory indefinitely.
 pub const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
 /// The authenticated sender of a request, stored in the request's extensions. The server initialises it from
@@ -51,7 +51,8 @@ pub enum Realm {
     Peers,
 }
 
-/// The credentials and keys with which a server authenticates callers, in addition to certificates.
+/// The credentials and token keys against which a server checks `Authorization` headers. Client certificates are
+/// verified separately, during the TLS handshake.
 #[derive(Debug, Clone, Default)]
 pub struct Known {
     pub credentials: Option<Credentials>,
@@ -105,7 +106,7 @@ fn is_token(shown: &HeaderValue) -> bool {
     shown.as_bytes().starts_with(b"Bearer ")
 }
 
-/// Authenticates requests according to the realm of their path.
+/// Middleware that authenticates requests. Each URL path has a `Realm`, which says what authentication it requires.
 #[derive(Clone)]
 pub struct Authenticator {
     known: Known,
@@ -150,8 +151,9 @@ impl Authenticator {
             return Ok(certified);
         }
         let shown = headers.get(AUTHORIZATION);
-        // Reject tokens on the endpoints for peers. Masters never use tokens with each other, and a token issuer may
-        // let a user choose the masters' principal as a name.
+        // Reject bearer tokens on the endpoints that only other masters may call. Masters never send tokens to each
+        // other. Accepting tokens would let a user pose as a master, if the token issuer lets users choose their own
+        // name.
         if realm == Realm::Peers && shown.is_some_and(is_token) {
             return Err(Refusal::NoPeer);
         }
@@ -231,8 +233,8 @@ async fn pass(
 const DISCARDED: u64 = 64 << 10;
 const DISCARDING: Duration = Duration::from_secs(1);
 
-/// Drains the body of a rejected request, if it is short. A client that is still sending may mistake an early
-/// response for a broken connection, as curl 7.88 does over HTTP/2.
+/// Reads and discards the body of a rejected request, if the body is short. Call this before responding: a client that
+/// gets the response while it is still sending may report a broken connection, as curl 7.88 does over HTTP/2.
 pub async fn discard(mut body: Body) {
     if body.size_hint().upper().is_none_or(|length| length > DISCARDED) {
         return;

@@ -16,7 +16,7 @@ pub struct Caller {
     /// The authenticated principal, if any.
     principal: Option<Principal>,
     acls: Arc<Acls>,
-    /// The source of `acls`, if they can change.
+    /// Handle from which `refreshed` gets the latest ACLs. `None` if this caller's ACLs are fixed.
     lists: Option<CurrentAcls>,
 }
 
@@ -31,8 +31,8 @@ impl Caller {
         Caller { principal, acls: lists.now(), lists: Some(lists) }
     }
 
-    /// Returns this caller with the ACLs that are in effect now. Call this after a wait whose length the client controls,
-    /// such as the wait for a request body.
+    /// Returns this caller with the ACLs that are in effect now. Call this after waiting for the client, for example
+    /// for a request body. Otherwise a client could keep revoked permissions by stalling its request.
     #[must_use]
     pub fn refreshed(&self) -> Caller {
         match &self.lists {
@@ -43,8 +43,8 @@ impl Caller {
 
     /// Adds middleware to `router` that attaches a `Caller` with the current ACLs to every request.
     ///
-    /// The endpoints in `guarded` require the `get_endpoints` permission. `endpoint` maps a path without a
-    /// trailing slash to its endpoint.
+    /// The middleware also requires the `get_endpoints` permission for the endpoints listed in `guarded`. `endpoint`
+    /// converts a request's path, without its trailing slash, to the endpoint name that is looked up in `guarded`.
     pub fn before(
         router: Router,
         lists: CurrentAcls,

@@ -92,7 +92,8 @@ mod tests {
         let inner = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = ShortChains(inner.build().expect("a verifier"));
 
-        // These CAs all have the same name, so the verifier has to try each as the issuer of every other CA.
+        // Ten CAs with the same name. Without a limit on the chain length, the verifier would try each of them as the
+        // issuer of every other, which is very slow.
         let others = Vec::from_iter((0..10).map(|_| authority("loop")));
         let client = KeyPair::generate().expect("a key");
         let of = |issuer| {

@@ -63,7 +63,8 @@ impl fmt::Debug for Credentials {
 struct Known {
     /// The Argon2 hash, if the file contains the secret in hashed form.
     hash: Option<String>,
-    /// Fast digest of the secret. Set if the file contains the plain secret, or after the first successful login.
+    /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash. Set at load time if
+    /// the credentials file has the plain secret, and otherwise after the first successful login.
     digest: OnceLock<[u8; 32]>,
 }
 
@@ -111,8 +112,8 @@ impl Credentials {
         self.shared.known.contains_key(&*principal.0)
     }
 
-    /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any
-    /// other secret is queued and hashed, which limits the rate of guessing.
+    /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any other
+    /// secret waits in a queue for a slow Argon2 check, which limits how fast an attacker can guess secrets.
     ///
     /// # Errors
     /// The principal is unknown, the secret is wrong, or the queue is full.
@@ -129,8 +130,8 @@ impl Credentials {
         let (answer, checked) = oneshot::channel();
         {
             let mut checks = self.shared.checks();
-            // If the queue overflows, `push` returns the secret that it evicted. Dropping that secret closes the
-            // reply channels of its callers, which rejects them.
+            // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
+            // reply channels of the requests that wait for it, so those requests fail with `QueueFull`.
             drop(checks.guesses.push(known.map(|_| &**principal), secret, address, answer));
             let processors = available_parallelism().map_or(1, usize::from);
             if checks.threads < (processors / 2).clamp(1, THREADS_MAX) {
@@ -288,7 +289,8 @@ mod tests {
                 checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
-        // Wait until all 300 wrong secrets are submitted, and only then log in as `b`.
+        // Wait until all 300 wrong secrets for principal `a` are submitted, so that the login of principal `b` comes
+        // after them.
         while begun.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }

@@ -1,8 +1,8 @@
 //! TCP connections to servers whose names resolve to several addresses.
 //!
-//! `localhost`, for example, is both `::1` and 127.0.0.1. The server may listen on only one address, while
-//! another user's program accepts connections on the other and never responds. Each attempt therefore starts at
-//! a random address.
+//! `localhost`, for example, is both `::1` and 127.0.0.1. The server may listen on only one address, while another
+//! user's program accepts connections on the other and never responds. With a fixed order, every retry could reach that
+//! program. Each attempt therefore starts at a random address.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -15,7 +15,8 @@ use tokio::time::timeout;
 use crate::identity::Secrecy;
 use crate::local_server;
 
-/// Connect timeout for every address except the last. Browsers do the same (RFC 8305).
+/// Time to wait for a connection to one of a host's addresses before trying the next address. The last address has no
+/// such limit. Browsers use a similarly short delay (Happy Eyeballs, RFC 8305).
 const ADDRESS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Connects to the first address of `host:port` that accepts the connection.
@@ -26,7 +27,8 @@ pub async fn dial(server: &str) -> io::Result<TcpStream> {
     dial_for(server, Secrecy::Needless).await
 }
 
-/// Like [`dial`], but skips addresses whose server must not receive the client's secrets; see [`Secrecy`].
+/// Like [`dial`], but skips an address if the server there is not trusted to receive the client's credentials
+/// unencrypted. `secrecy` says which servers are refused; see [`Secrecy`].
 pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {

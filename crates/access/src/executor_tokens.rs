@@ -18,8 +18,8 @@ pub struct ExecutorClaims {
     pub cid: String,
 }
 
-/// Issues and verifies tokens. Tokens stay valid until the secret changes, because executors outlive the agent
-/// process.
+/// Issues and verifies executor tokens. Tokens do not expire: they stay valid as long as the signing secret is the
+/// same. An executor keeps running while its agent restarts, and must then be able to reconnect with its old token.
 #[derive(Clone)]
 pub struct ExecutorTokens {
     signs: EncodingKey,

@@ -51,8 +51,9 @@ pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
 /// Parses a flag that names a file, a directory or a plugin's socket.
 ///
 /// # Errors
-/// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. The socket needs its own
-/// directory because that whole directory is hidden from tasks.
+/// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. To keep tasks from
+/// reaching the plugin, Mezzo hides the socket's whole directory from them, so tasks must not need any other file in
+/// it.
 pub fn place_flag(text: &str) -> Result<PathBuf, String> {
     let place = PathBuf::from(text);
     match plugin_socket(&place) {

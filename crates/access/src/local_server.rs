@@ -15,14 +15,16 @@ use tokio::net::TcpStream;
 
 use crate::socket_owner::{Owner, SocketAddresses, TrustedUsers};
 
-/// Environment variable that names the master's user. Agents read the same variable.
+/// Environment variable that names the Unix user that runs the master. Clients and agents trust a local server that
+/// runs as this user.
 const MASTER_USER: &str = "MEZZO_MASTER_USER";
 
-/// The user that runs the master when Mezzo is installed from the package. Packaged agents never run tasks as this
-/// user.
+/// The user that runs the master when Mezzo is installed from its OS package. Clients trust this user by default. That
+/// is safe, because agents installed from the package never run tasks as this user.
 const PACKAGED_USER: &str = "mezzo";
 
-/// Time for the server to accept the connection.
+/// Time to wait for a local server to call `accept`. Until then, the kernel does not show which user owns the server's
+/// end of the connection.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A local server runs as an untrusted user, so no credential is sent to it.

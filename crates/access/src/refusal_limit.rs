@@ -12,7 +12,8 @@ const BYTES_MAX: usize = 256 << 10;
 const LINE_BYTES: usize = 128;
 /// Maximum number of principals with their own limit. Without authentication a caller can claim any number of principals.
 const PRINCIPALS_MAX: usize = 32;
-/// The name under which unauthenticated callers, and principals beyond [`PRINCIPALS_MAX`], share a limit.
+/// A placeholder principal for callers without a log rate limit of their own: anonymous callers, and all principals
+/// after the first [`PRINCIPALS_MAX`]. These callers share one limit.
 const SHARED: &str = "-";
 
 static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());

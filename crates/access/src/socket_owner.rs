@@ -188,7 +188,8 @@ mod tests {
 
     use super::*;
 
-    /// Opens a connection and returns the owner that the client sees before and after the server accepts.
+    /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
+    /// server calls `accept`.
     async fn looked_up(listen: &str, dial: &str) -> (Owner, Owner) {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
@@ -223,7 +224,8 @@ mod tests {
         assert_eq!(ends.find_owner().expect("reads"), Owner::Nobody);
     }
 
-    /// Regression test: a master waited four seconds for the owner of a server that had just exited.
+    /// Regression test: a master connected to a local server that exited before accepting. The master then waited four
+    /// seconds to learn which user owned the server's socket, instead of failing at once.
     #[tokio::test]
     async fn stops_waiting_when_server_exits() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");

@@ -49,9 +49,9 @@ impl<C> Default for VerificationQueue<C> {
 }
 
 impl<C> VerificationQueue<C> {
-    /// Queues a caller's secret. `principal` is `None` if unknown. If the principal's queue overflows, evicts and
-    /// returns the newest secret from the network with the most queued secrets. The callers that sent that secret
-    /// must be rejected.
+    /// Queues a caller's secret for verification. `principal` is `None` if the caller names a principal that does not
+    /// exist. If the principal's queue overflows, evicts and returns the newest secret from the source network with the
+    /// most queued secrets. The callers that sent the evicted secret must be rejected.
     pub(crate) fn push(
         &mut self,
         principal: Option<&str>,
@@ -91,8 +91,8 @@ impl<C> VerificationQueue<C> {
     }
 }
 
-/// Returns the SHA-256 digest of a secret, which is much cheaper to compute than the Argon2 hash. Such digests are kept
-/// only in memory and compared in constant time.
+/// Returns the SHA-256 digest of a secret. The digest lets the server recognize a secret that it has seen before
+/// without computing the slow Argon2 hash again. Digests are kept only in memory and compared in constant time.
 pub(crate) fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }

@@ -1,4 +1,4 @@
-//! Tests with tokens signed by independent implementations.
+//! Tests of JWT verification. To avoid testing the JWT library only against itself, `openssl` signs some of the tokens.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -60,7 +60,8 @@ impl Default for Acls {
 impl FromStr for Acls {
     type Err = AclsError;
 
-    /// Rejects unknown fields, unlike Mesos, so that a typo cannot grant access.
+    /// Parses ACLs from JSON. Unlike Mesos, rejects unknown fields: ignoring a misspelled list of rules could allow
+    /// what those rules deny.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
@@ -278,7 +279,7 @@ mod tests {
         assert_eq!(authorize(Some("baz"), Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(None, Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(Some("baz"), Some("alice")), (true, Reason::Default));
-        // A request for all users matches only `ANY` and `NONE` rules.
+        // The object `None` asks to run tasks as every user. Only rules whose `users` are `ANY` or `NONE` match that.
         assert_eq!(authorize(Some("foo"), None), (false, Reason::Rule(2)));
         assert_eq!(authorize(Some("bar"), None), (true, Reason::Default));
         assert!(acls.allow(None, Action::GetQuotas, None));

@@ -2,7 +2,8 @@
 
 use serde::Deserialize;
 
-/// The principals or the objects of a rule. As in Mesos, `NONE` matches everything and denies.
+/// The principals or the objects that an ACL rule applies to. As in Mesos, a rule with `NONE` matches every name, like
+/// `ANY`, but denies the action instead of allowing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Names {
     Any,

@@ -39,7 +39,8 @@ struct Plan {
     passed: Vec<AtomicU32>,
     once: Option<PathBuf>,
     /// File to which the name of each fault point is appended when the point is first reached. The file is reopened for
-    /// each write, because a forked child closes its inherited files.
+    /// each write: a forked child closes all inherited descriptors, so a descriptor that was kept open would be invalid
+    /// there.
     seen: Option<PathBuf>,
 }
 
@@ -92,7 +93,7 @@ fn act(point: usize) {
     if time == 1
         && let (Some(seen), Some(point)) = (&plan.seen, POINTS.get(point))
     {
-        // Ignore a write error: the test fails anyway, because the line is missing.
+        // Ignore a write error. The test that reads this file will miss the point's name and fail.
         let _ = append(seen, &format!("{}\n", point.name));
     }
     for trigger in triggers.iter().filter(|trigger| trigger.at.is_none_or(|at| at == time)) {

@@ -82,8 +82,9 @@ impl Admitted {
         Busy { admitted: Arc::clone(self) }
     }
 
-    /// Returns `Pending` while the peer is unauthenticated and has too many open requests. The task is woken when one
-    /// of those requests ends. If the peer authenticates instead, `with_requests` wakes the task.
+    /// Polls whether the server may read more bytes from this connection. Returns `Pending` while the peer is
+    /// unauthenticated and has too many open requests. The connection's task is woken when one of those requests ends,
+    /// or by `with_requests` when the peer authenticates.
     pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_unauthenticated() {
             let mut activity = self.activity();
@@ -99,7 +100,7 @@ impl Admitted {
         self.activity().busy > 0
     }
 
-    /// Returns whether this connection can be closed when evicted: it is idle or unauthenticated.
+    /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
     pub(crate) fn may_leave(&self) -> bool {
         self.is_unauthenticated() || !self.is_busy()
     }

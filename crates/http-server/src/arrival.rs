@@ -63,7 +63,8 @@ impl Arrival {
         self.deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
     }
 
-    /// Records that `bytes` bytes have arrived; zero is allowed.
+    /// Records that `bytes` more bytes have arrived, and stops other requests from reclaiming the body's memory. Pass
+    /// zero to do only the latter. Fails if the memory has already been reclaimed.
     pub(crate) fn received(&mut self, bytes: usize) -> Result<(), AbortReason> {
         if let Some(loan) = self.loan.take() {
             self.charge = loan.recover().ok_or(AbortReason::Displaced)?;

@@ -82,7 +82,7 @@ impl Budget {
 }
 
 impl Charge {
-    /// Returns the size of a small request, which the budget does not count; 0 for a large request.
+    /// Returns the requested size in bytes if it was small enough to be exempt from the budget. Otherwise returns 0.
     pub fn uncounted(&self) -> usize {
         if self.pages.is_none() { self.bytes } else { 0 }
     }

@@ -100,8 +100,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
             BURSTS.record(ended, ended - began);
         }
         if was_long && place.is_some() && polled.is_pending() {
-            // Keep the permit and yield to the runtime. The permit is held until this connection is polled again, so
-            // the other ready tasks run before another busy connection gets the permit.
+            // Yield to the runtime, but keep the permit until this connection's next poll. All other ready tasks thus
+            // get to run before the permit passes to another busy connection.
             held = place;
             context.waker().wake_by_ref();
         }

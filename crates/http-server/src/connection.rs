@@ -52,12 +52,14 @@ pub(crate) struct Connection {
 
 #[derive(Debug)]
 struct Reading {
-    /// Bytes received since the last request, or since the connection opened.
+    /// Bytes received since the connection opened or last became idle. On HTTP/1.1, these are the start of the next
+    /// request's headers.
     head: usize,
     /// The first bytes of the connection, used to detect the protocol.
     first: [u8; HTTP2.len()],
     length: usize,
-    /// The number of requests that the connection had started when the read deadline was last updated.
+    /// The connection's request count when the idle timeout was last started. If the count has grown and no request is
+    /// in progress, the connection has become idle again, and the idle timeout restarts.
     requests: u64,
 }
 
@@ -300,7 +302,8 @@ mod tests {
             (Unread::new(limits.unread).connection(), limiter.admit().unwrap());
         let stream = MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&memory));
         let mut connection = Connection::new(Either::Left(stream), limits, admitted, memory);
-        // This socket has no TCP user timeout, so only the write timeout can fire.
+        // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout of `Connection` and
+        // not from the kernel.
         let error = loop {
             match connection.write(&[7; 64 * 1024]).await {
                 Ok(_) => {}

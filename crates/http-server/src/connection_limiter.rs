@@ -91,8 +91,9 @@ impl ConnectionLimiter {
     /// can be evicted.
     pub(crate) fn admit(&self) -> Option<Arc<Admitted>> {
         let limit = self.shared.limit;
-        // An evicted connection stays open if a request arrives at that moment, so the number of connections can
-        // exceed the limit. Refuse new connections once the excess is more than about a sixteenth of the limit.
+        // A connection that was chosen for eviction stays open if it receives a request just then. The number of
+        // connections can therefore exceed the limit. Refuse new connections once the excess is more than about a
+        // sixteenth of the limit.
         let crowded = self.open() > limit + limit / 16 + 1;
         if self.open() >= limit && (crowded || !self.displace()) {
             self.shared.refused.fetch_add(1, Ordering::Relaxed);

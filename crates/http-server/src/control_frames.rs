@@ -1,12 +1,12 @@
 //! Rate limit for HTTP/2 control frames, such as pings, settings and priorities.
 //!
-//! h2 limits resets, headers and empty data frames, but answers every ping. An unauthenticated peer can occupy
-//! a CPU with thousands of small frames per packet. Legitimate peers send control frames in proportion to the
-//! data they receive: a window update every few kilobytes, or a ping to measure the round trip. Each connection
-//! therefore has a base rate, plus an allowance for the bytes sent to it.
+//! The `h2` crate limits resets, headers and empty data frames, but answers every ping. An unauthenticated peer can
+//! occupy a CPU with thousands of small frames per packet. Legitimate peers send control frames in proportion to the
+//! data they receive: a window update every few kilobytes, or a ping to measure the round trip. A peer may therefore
+//! send control frames at a base rate, plus more in proportion to the bytes that it receives.
 //!
-//! gRPC clients update the stream and connection windows at the start of each call, and again for each message
-//! they receive, however small. These frames are not counted.
+//! gRPC clients send window updates at the start of each call, and again for each message they receive, however small.
+//! These window updates have a separate allowance, so that they do not use up the rate limit.
 
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ const BURST: u64 = 1000;
 /// Number of control frames that a peer may send per second, in addition to the frames that it earns by receiving data.
 const PER_SECOND: u64 = 100;
 
-/// For every this many bytes sent to the peer, the peer may send one more control frame. A ping acknowledgement has
-/// 17 bytes.
+/// The peer may send one more control frame for each `BYTES_PER_FRAME` bytes that it receives. The value exceeds the 17
+/// bytes of a ping acknowledgement, so that a flood of pings cannot earn its own allowance.
 const BYTES_PER_FRAME: u64 = 64;
 
-/// For every this many bytes sent to the peer, the peer may send one more window update. The smallest gRPC message
-/// has 16 bytes and causes two updates.
+/// The peer may send one more WINDOW_UPDATE frame for each `BYTES_PER_UPDATE` bytes that it receives. The value covers
+/// the worst case: a gRPC client sends two updates even for the smallest message, which has 16 bytes.
 const BYTES_PER_UPDATE: u64 = 8;
 
 /// Maximum number of unused control frames that a peer can save up for a later burst.
@@ -45,7 +45,8 @@ pub(crate) struct ControlFrames {
     /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
     /// [`BYTES_PER_FRAME`] bytes.
     sent: u64,
-    /// The time up to which the peer has been credited with its [`PER_SECOND`] control frames per second.
+    /// The time of the last refill of `allowed`. The next refill adds [`PER_SECOND`] control frames for each full
+    /// second since then.
     since: Instant,
 }
 
@@ -159,7 +160,8 @@ mod tests {
         let call = [frame(HEADERS, 50), frame(WINDOW_UPDATE, 4), frame(DATA, 8)].concat();
         let call = [call, frame(WINDOW_UPDATE, 4)].concat();
         assert!(!frames.received(now, &call.repeat(5000)));
-        // Simulate calls that each get a small response message, all on the same stream.
+        // Simulate 5000 response messages of 16 bytes. A gRPC client answers each with two window updates, which must
+        // not exceed the rate limit.
         for _ in 0..5000 {
             frames.sent(16);
             assert!(!frames.received(now, &frame(WINDOW_UPDATE, 4).repeat(2)));

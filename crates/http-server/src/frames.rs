@@ -40,8 +40,8 @@ pub(crate) struct Frames<B = Incoming> {
     /// The timer and memory charge of the message that is arriving. `None` between messages.
     arrival: Option<Arrival>,
     arrived: Arrived,
-    /// True if the body must consist of one message. tonic decodes that message and then waits for the end of the body,
-    /// so the message counts as arriving until the body ends.
+    /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
+    /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
     is_single: bool,
     /// The frame that completes the single message, held back until the body ends.
     last: Option<Frame<Bytes>>,
@@ -54,8 +54,9 @@ pub(crate) struct Frames<B = Incoming> {
 pub(crate) struct Arrived(Arc<Mutex<Charge>>);
 
 impl Arrived {
-    /// Keeps the larger of `charge` and the current reservation. One frame can complete a large message and then small
-    /// messages, and the reader has consumed none of them yet.
+    /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a large message and then
+    /// a small message. The large message is still unread then, so the small reservation must not replace its
+    /// reservation.
     fn hold(&self, charge: Charge) {
         let mut current = lock(&self.0);
         if charge.held() > current.held() {
@@ -198,8 +199,9 @@ where
             {
                 return Poll::Ready(Some(Err(status.into())));
             }
-            // A reader may pause after a complete message. Let other requests reclaim the memory that the next message
-            // has announced. If they do, a later poll reports the error.
+            // This frame completed one message and began the next, for which memory is already reserved. The handler
+            // may not poll again for a long time, so call `poll_given_up` now to let other requests reclaim that
+            // memory. Ignore the result: if the memory is reclaimed, a later poll reports the error.
             if this.progress.messages > messages
                 && let Some(arrival) = &mut this.arrival
             {
@@ -208,11 +210,13 @@ where
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
             }
-            // Later frames are empty or contain trailers, which no method reads.
+            // Hold back the frame that completed the only message until the body ends. Drop later frames: they are
+            // empty or contain trailers, and no gRPC handler reads request trailers.
             this.last.get_or_insert(frame);
         }
         let Some(last) = this.last.take() else { return Poll::Ready(None) };
-        // The body has ended, so stop other requests from reclaiming the message's memory.
+        // The body has ended, so pass on the held-back frame. `follow(&[])` stops other requests from reclaiming the
+        // message's memory, or fails if they already have.
         Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
     }
 
@@ -297,8 +301,8 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_stream_releases_memory_to_other_requests() {
-        // Test two streams that wait for data. One stream has delivered a complete message. The other stream has
-        // delivered only the length prefix of a message.
+        // Another request needs memory while a stream waits for data. A stream that waits between messages holds no
+        // memory and must survive. A stream that has sent only a length prefix has memory reserved and must be aborted.
         let announced = [&[0][..], &900_000_u32.to_be_bytes()].concat();
         for (parts, is_given_up) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);

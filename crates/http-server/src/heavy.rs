@@ -10,7 +10,8 @@ use tokio::task::{JoinError, spawn_blocking};
 
 use crate::client_semaphores::ClientSemaphores;
 
-/// Minimum size of a large body. A hostile protobuf body decodes to a hundred times its size, so the limit is low.
+/// Size from which a body is parsed on a blocking thread. The threshold is low, because a malicious protobuf body can
+/// decode to a hundred times its size.
 const LARGE_BODY: usize = 128 * 1024;
 
 static LARGE_BODIES: HeavyWork = HeavyWork::new();

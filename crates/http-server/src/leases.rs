@@ -1,6 +1,6 @@
-//! Responses that are built from shared chunks of memory, such as cached parts of the cluster state. A response
-//! keeps its chunks alive even after the source has replaced them, so the memory held by slow readers must be
-//! limited. Each response therefore holds its chunks as a *lease*, which the server can revoke by aborting the
+//! Responses that are built from shared chunks of memory, such as cached parts of the cluster state. A response keeps
+//! its chunks alive even after the cache has replaced them with newer chunks, so clients that read slowly could hold
+//! unlimited memory. Each response therefore holds its chunks as a *lease*, which the server can revoke by aborting the
 //! response.
 
 use std::collections::VecDeque;
@@ -20,7 +20,8 @@ use crate::budget::{Budget, Busy, Charge};
 /// memory.
 const FAST: Duration = Duration::from_secs(10);
 
-/// The responses in progress, shared by all clones.
+/// Tracks the responses that are being sent from shared chunks of memory, so that slow responses can be aborted to free
+/// their chunks. Clones share the list.
 #[derive(Debug, Clone)]
 pub struct Leases {
     alive: Arc<Mutex<Vec<Weak<Lease>>>>,

@@ -25,9 +25,9 @@ pub(crate) const PENDING_RESETS: usize = 32;
 /// Maximum number of streams reset for protocol errors; beyond it the connection is closed.
 pub(crate) const ERROR_RESETS: usize = 64;
 
-/// Default timeout for an unresponsive peer. It is longer than the 75 s after which the master marks an agent
-/// unreachable for missed pings. Otherwise the connection would close first, and the master treats a closed
-/// connection as less serious than missed pings.
+/// Default timeout for an unresponsive peer. It must exceed the 75 s after which the master marks an agent that answers
+/// no pings as unreachable. With a shorter timeout, the connection would close first, and the master would handle a
+/// dead agent as merely disconnected.
 const PEER: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use crate::query_value;
 pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, String> {
     let (level, duration) = match (query_value(query, "level"), query_value(query, "duration")) {
         (None, None) => return Ok(None),
-        // With `--jsonp`, pages of other sites may send JSONP requests, so such a request must not change the level.
+        // Refuse JSONP. With `--jsonp`, any web page may send JSONP requests, and could otherwise change the log level.
         _ if query_value(query, "jsonp").is_some() => {
             return Err(
                 "A JSONP request cannot change the log level: remove 'jsonp' from the query.\n"

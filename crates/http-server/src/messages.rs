@@ -61,7 +61,8 @@ impl Messages {
         Ok(messages)
     }
 
-    /// Returns the memory of the last message to the budget. Call this before a pause whose length the client controls.
+    /// Releases the memory budget that is reserved for the last message. Reading the next message does this too. Call
+    /// this before waiting for something that the client can delay, so that the client cannot keep the memory reserved.
     pub fn release(&self) {
         self.arrived.release();
     }
@@ -88,7 +89,8 @@ impl Messages {
             self.part.extend_from_slice(&self.received[..available]);
             self.received.advance(available);
             if self.part.len() < wanted {
-                // An empty slice would keep the connection's read buffer alive.
+                // `received` is empty now, but still references the connection's read buffer. Replace it, so that the
+                // buffer can be freed during the wait for the next frame.
                 self.received = Bytes::new();
                 match self.body.frame().await {
                     Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),

@@ -16,7 +16,8 @@ use tokio::net::TcpStream;
 use crate::admitted::Admitted;
 use crate::unread::{ConnectionMemory, Counted};
 
-/// Granularity of counting, in bytes. Counts are rounded down, so a handshake and a few requests count as zero.
+/// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
+/// few small requests therefore count as zero.
 const STEP: usize = 16 * 1024;
 
 #[derive(Debug)]
@@ -26,7 +27,8 @@ pub(crate) struct MeteredSocket {
     memory: Arc<ConnectionMemory>,
     /// Bytes received since the connection was last idle.
     received: usize,
-    /// The number of requests that the connection had started when `received` was last reset.
+    /// The connection's request count when `received` was last reset. If the count has grown and no request is in
+    /// progress, the connection has become idle again, and `received` is reset.
     requests: u64,
     counted: Option<Counted>,
 }

@@ -39,9 +39,10 @@ const FEWEST: u64 = 8;
 /// The share of a daemon's open file limit that connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
-    /// Connections may use three quarters of the file descriptors. The rest is kept for the store's files.
+    /// Connections may use three quarters of the file descriptors. The rest is kept for the daemon's embedded database.
     Most,
-    /// Connections may use half of the file descriptors. The rest is kept for the files of the store and of containers.
+    /// Connections may use half of the file descriptors. The rest is kept for the daemon's embedded database and for
+    /// running containers.
     Half,
 }
 

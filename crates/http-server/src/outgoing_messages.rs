@@ -24,7 +24,8 @@ use crate::frames::PREFIX_BYTES;
 /// Ready messages are batched up to this size before they are sent, as in tonic.
 const BATCH_BYTES: usize = 32 * 1024;
 
-/// A response body that travels in the response's extensions, where tonic does not encode it.
+/// The real body of a streaming response. It is stored in the response's extensions to bypass tonic's encoder. The
+/// `attach_messages` middleware later makes it the response's body.
 #[derive(Clone)]
 struct Attached(Arc<Mutex<Body>>);
 
@@ -82,7 +83,8 @@ impl<M: Message + 'static> HttpBody for Outgoing<M> {
         }
         Poll::Ready(this.status.take().map(|status| {
             let mut trailers = HeaderMap::new();
-            // The status code is added first, so it is sent even if the rest is not a valid header.
+            // Ignore an error about an invalid message or metadata. `add_header` adds the status code before those, so
+            // the client still gets the code.
             status.add_header(&mut trailers).ok();
             Ok(Frame::trailers(trailers))
         }))

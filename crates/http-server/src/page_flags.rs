@@ -59,8 +59,8 @@ fn host_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns this machine's names according to its local configuration. Clients often use them even if
-/// `--hostname` is not set.
+/// Returns this machine's host names according to its local configuration. The server accepts these names in the `Host`
+/// header, because clients often use them even if the operator has not set `--hostname`.
 fn machine_names() -> Vec<String> {
     // Ignore unreadable files; the operator can still use `--allowed-hosts`.
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();

@@ -76,7 +76,8 @@ impl<S: Fn() -> bool> Requests<S> {
 }
 
 impl<S> Drop for Requests<S> {
-    /// Clears the queue to break a reference cycle: hyper's requests hold their executor.
+    /// Clears the queue of new requests to break a reference cycle. Each queued request holds a clone of the
+    /// `NewRequests` executor, which owns the queue.
     fn drop(&mut self) {
         drop(self.new.with(std::mem::take));
     }
@@ -191,7 +192,8 @@ mod tests {
         assert_eq!(Arc::strong_count(&waits), 1);
     }
 
-    /// Regression test: the leader's last message, which tells a master of its removal, was lost on disconnect.
+    /// Regression test: a request was dropped unprocessed if its sender disconnected right after sending it. A master
+    /// thus missed the leader's message that it had been removed from the cluster.
     #[tokio::test]
     async fn processes_received_requests_after_disconnect() {
         let (new, read) = (NewRequests::default(), Arc::new(AtomicUsize::new(0)));

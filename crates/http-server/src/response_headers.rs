@@ -10,7 +10,7 @@ use crate::unread::{ConnectionMemory, Counted};
 
 /// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of headers by default.
 const GRPC_MESSAGE_BYTES_MAX: usize = 4096;
-/// Values up to this length do not count towards the memory of their connection.
+/// Header values of up to this many bytes do not count against the connection's memory limit.
 const FREE_VALUE_BYTES: usize = 512;
 
 /// A header value that counts towards the memory of its connection until it has been sent.
@@ -36,7 +36,8 @@ pub(crate) fn limit_headers(headers: &mut HeaderMap, memory: &Arc<ConnectionMemo
         // The conversion cannot fail, because the bytes come from a valid header value.
         if let Ok(counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(counted)) {
             *value = counted;
-            // Keep the value out of the HPACK table, where it would stay counted.
+            // Mark the value as sensitive, so that HTTP/2 header compression (HPACK) does not cache it. A cached value
+            // would keep counting against the connection's memory after it was sent.
             value.set_sensitive(true);
         }
     }

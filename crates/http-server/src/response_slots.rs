@@ -1,7 +1,9 @@
-//! Limits the number of responses being prepared per connection, because each takes memory before its first byte.
+//! Limits how many responses each connection prepares at once, because a response takes memory before its first byte is
+//! sent. A request needs a semaphore permit, called a *slot*, to prepare its response.
 //!
-//! A request with a body takes a slot only once the body has arrived. Otherwise slow uploads could occupy all
-//! slots while waiting bodies fill the connection's flow control window, and no upload could finish.
+//! A request with a body takes a slot only once the body has arrived. Otherwise uploads could deadlock: unfinished
+//! uploads would hold all slots, while the unread bodies of the requests that wait for a slot would fill the
+//! connection's flow control window.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
@@ -17,7 +19,8 @@ use tokio_util::sync::PollSemaphore;
 use crate::frames::takes_one_message;
 use crate::limits::ANSWERS;
 
-/// The response slots of one connection, shared by all clones.
+/// A semaphore that limits how many responses one connection prepares at once. Each permit is called a *slot*. Clones
+/// share the semaphore.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseSlots(Arc<Semaphore>);
 
@@ -59,13 +62,14 @@ impl ResponseSlots {
 struct Arriving {
     body: Body,
     has_ended: bool,
-    /// True if the body is a single gRPC message. Its last frame is held back until the request has a slot. tonic would
-    /// otherwise decode the message before the wait, and no budget counts the decoded message.
+    /// True if the body is a single gRPC message. Its last frame is then held back until the request has a permit to
+    /// prepare its response. Otherwise tonic would decode the message first, and every waiting request would hold a
+    /// decoded message that no memory limit counts.
     is_single: bool,
     last: Option<Frame<Bytes>>,
     slots: PollSemaphore,
-    /// Storage for the request's permit to prepare a response. The storage is dropped when the response starts. A body
-    /// that is still arriving then belongs to a streaming call, which needs no permit.
+    /// A weak reference to the cell that stores the request's permit to prepare a response. The cell is dropped when
+    /// the response starts. If the request body ends after that, as in a streaming call, it does not wait for a permit.
     slot: Weak<Slot>,
 }
 
@@ -86,8 +90,9 @@ impl HttpBody for Arriving {
                 }
                 frame => {
                     self.has_ended = frame.is_none();
-                    // Turn the end of the body into an empty frame. That frame tells a reader that the whole body has
-                    // arrived, so the reader does not apply its body timeout while the request waits for a slot.
+                    // Return an empty frame in place of the end of the body. The reader then checks `is_end_stream`,
+                    // sees that the whole body has arrived, and applies no timeout to its next read. That read may have
+                    // to wait for a permit to prepare the response.
                     return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
                 }
             }
@@ -116,7 +121,8 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a thousand small gRPC requests wait for a slot, and each is huge once it is decoded.
+    /// Guards against a memory attack with a thousand gRPC requests that are small on the wire but huge when decoded. A
+    /// request must not be decoded while it waits for a slot (a permit to prepare its response).
     #[tokio::test]
     async fn grpc_message_is_incomplete_until_request_has_slot() {
         let slots = ResponseSlots::new();

@@ -76,8 +76,10 @@ pub async fn serve(
                 // The process has probably run out of file descriptors. Close a connection to free a descriptor; new
                 // connections wait in the listen backlog meanwhile. Then sleep to avoid a busy loop, because the kernel
                 // does not signal when a descriptor is free.
-                // The first failure closes nothing: Linux also reports it directly after it has given the last
-                // descriptor to a connection, and that connection looks idle until its request has been read.
+                //
+                // Close a connection only if `accept` fails twice in a row. On Linux, `accept` fails as soon as the
+                // last descriptor is taken, even if no client is waiting. The connection that just took that descriptor
+                // still looks idle, so it could be closed before its request is read.
                 if std::mem::replace(&mut has_failed, true) {
                     limiter.displace();
                 }
@@ -136,7 +138,8 @@ pub async fn serve(
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway());
-                // Box the future, so that a queued request takes less memory than a running request.
+                // Allocate the handler's large future only at the first poll. A request that is still queued then holds
+                // only this small outer future.
                 async move { Box::pin(Served::clone(&served).answer(request, underway)).await }
             });
             let requests = NewRequests::default();
@@ -198,8 +201,8 @@ fn prepare(stream: &TcpStream, peer: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(peer))?;
-    // Send keepalive probes at short intervals: the kernel closes an idle connection to a dead peer only at the first
-    // probe after `TCP_USER_TIMEOUT`. The interval cannot be shorter than one second.
+    // The kernel checks `TCP_USER_TIMEOUT` on an idle connection only when a keepalive probe is due. Use a short probe
+    // interval, so that a dead peer is dropped soon after the timeout. The kernel's minimum is one second.
     let interval = (peer / 3).max(Duration::from_secs(1));
     let probes = TcpKeepalive::new().with_time(peer).with_interval(interval).with_retries(3);
     socket.set_tcp_keepalive(&probes)
@@ -250,7 +253,8 @@ struct Served {
 /// Resources that a request holds until its response is sent or aborted.
 struct RequestGuard {
     _busy: Busy,
-    /// Memory of the stream itself. A peer can open many streams without reading any response.
+    /// Counts the HTTP/2 stream's own overhead against the connection's memory. Otherwise a peer could exhaust memory
+    /// by opening many streams and reading no response.
     _stream: Counted,
 }
 

@@ -30,7 +30,8 @@ struct Table {
     next: u64,
 }
 
-/// The start of the wait, and a sequence number that makes the key unique.
+/// Sort key of a waiting body: the time since which the body has waited for data, and a sequence number that breaks
+/// ties.
 type Key = (Instant, u64);
 
 impl Lent {
@@ -43,7 +44,8 @@ impl Lent {
         Loan { lent: self.clone(), key }
     }
 
-    /// Aborts stalled bodies to free `bytes`. If they hold too little, aborts nothing and returns `false`.
+    /// Aborts stalled request bodies to free `bytes` bytes of memory. If all stalled bodies together hold less than
+    /// that, aborts nothing and returns `false`.
     pub(crate) fn take(&self, bytes: usize) -> bool {
         let now = Instant::now();
         let mut table = self.table();

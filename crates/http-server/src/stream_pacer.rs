@@ -1,7 +1,7 @@
 //! Passes new HTTP/2 streams to hyper a few at a time.
 //!
-//! hyper decodes all frames that it can read before it hands over the first request. One packet can open a thousand streams, which
-//! would take a thread for milliseconds and megabytes of memory before any limit applies.
+//! hyper decodes all frames that it can read before it hands over the first request. One packet can open a thousand
+//! streams. Decoding them all would block a thread for milliseconds and allocate megabytes before any limit applies.
 
 use std::mem::take;
 use std::task::{Context, Poll};
@@ -25,8 +25,9 @@ pub(crate) struct StreamPacer {
 }
 
 impl StreamPacer {
-    /// Moves buffered bytes to `buffer`, and returns whether there were any. If the connection has opened
-    /// [`STREAMS_PER_TURN`] streams, instead resets that count and yields to the runtime once.
+    /// Moves the bytes that were held back from hyper to `buffer`, and returns whether there were any. If the peer has
+    /// opened [`STREAMS_PER_TURN`] streams since the last yield, instead resets that count and returns `Pending` once,
+    /// so that other tasks can run.
     pub(crate) fn poll_held(
         &mut self,
         context: &mut Context<'_>,

@@ -24,9 +24,9 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 /// the request's first poll until its response starts.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
-/// Maximum number of `Counted` values that a single response holds at once: one for its stream, one for the whole
-/// response, and those of the chunks being sent. A connection with no more values than this is assumed to hold only one
-/// response.
+/// Maximum number of memory-accounting guards (`Counted`) that a single response holds at once: one for its stream, one
+/// for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to hold
+/// only one response, and may exceed the memory limit.
 const PIECES_OF_ONE: usize = 4;
 
 /// Counts the memory of the unread responses of one port. Clones share the count.
@@ -37,11 +37,13 @@ pub(crate) struct Unread {
 
 #[derive(Debug)]
 struct Shared {
-    /// Total bytes above which connections are closed.
+    /// Memory limit, in bytes, for the unread responses of all connections together. Above it, the connections that
+    /// hold the most are closed.
     limit: usize,
     total: AtomicUsize,
-    /// The total of unread bytes at which the connections are scanned next. While a single large response is
-    /// allowed to exceed the limit, this threshold is raised, because each scan visits every connection.
+    /// When `total` exceeds this threshold, the server scans all connections for those to close. The threshold is
+    /// normally `limit`. It is raised while `total` stays above `limit`, as it may with a single large response, so
+    /// that the costly scan does not run for every chunk.
     next_look: AtomicUsize,
     connections: Mutex<Connections>,
 }
@@ -111,12 +113,12 @@ impl Unread {
         Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
 
-    /// Closes the connections with the most unread bytes until the rest are within the limit. A single large
-    /// response is exempt: the state of a large cluster exceeds the limit, but clients must be able to fetch
-    /// it.
+    /// Closes the connections with the most unread bytes until the rest are within the limit. The largest connection is
+    /// exempt if it holds only one response. The state of a large cluster can exceed the limit on its own, and clients
+    /// must still be able to fetch it.
     fn shed(&self) {
         let mut connections = self.connections();
-        // Another thread may have scanned while this thread waited for the lock.
+        // Check again: another thread may have closed connections while this thread waited for the lock.
         if !self.shared.is_look_due() {
             return;
         }
@@ -124,7 +126,7 @@ impl Unread {
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
-        // Sizes change concurrently, so the sort must read each size only once.
+        // Other threads change the sizes during the sort. Cache the keys, because a sort may panic if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE);
         let mut total: usize = open.iter().map(|backlog| held(backlog)).sum();
@@ -290,7 +292,8 @@ mod tests {
         assert!(unread.connections().all.is_empty());
     }
 
-    /// Regression test: 900 unread list responses took 2 GB on a master.
+    /// Regression test: a client requested 900 listings and read none of them. The responses were built in full but not
+    /// counted against the memory limit, and took 2 GB of a master's memory.
     #[test]
     fn counts_responses_not_yet_passed_to_the_connection() {
         let unread = Unread::new(FREE_BYTES);

@@ -78,9 +78,9 @@ impl PageRules {
         // name both in the URI and in `Host`, so check both places.
         let named = || request.uri().authority().into_iter().chain(&host);
         if let Some(unknown) = named().find(|name| !is_encrypted && !self.knows(name.host())) {
-            // Truncate to the maximum DNS name length. A response that repeats a 60 KB name would not fit in
-            // the socket buffers, so a peer that does not read would keep the connection and its next request
-            // in memory.
+            // The error response repeats the host name, so truncate the name to the maximum DNS name length. A 60 KB
+            // response would not fit in the socket buffers. A peer that does not read could then keep that response and
+            // its next request in the server's memory.
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageRefusal::UnknownHost(name));
         }
@@ -99,9 +99,10 @@ impl PageRules {
             (None, Some(origin)) => named().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
-            // Neither header is present. The request comes from a client that is not a browser, or from a browser that
-            // loads an image. Refuse a browser's request in two cases: it is a GET with side effects, or it uses an
-            // alias of loopback such as 0.0.0.0, for which browsers omit `Sec-Fetch-Site`.
+            // Neither `Sec-Fetch-Site` nor `Origin` is present. The request comes from a client that is not a browser,
+            // or from a web page that loads an image. Refuse a browser's request if it is a GET with side effects. Also
+            // refuse it if it names an alias of loopback such as 0.0.0.0: a page can use such an alias to reach this
+            // machine without the browser adding `Sec-Fetch-Site`.
             (None, None) => {
                 let is_disguised = || named().any(|name| is_loopback_alias(name.host()));
                 !(is_browser(headers) && (changes_by_get(request) || is_disguised()))
@@ -279,7 +280,8 @@ mod tests {
             let decided = decide(&format!("{request}\n{host}\n{link}"), false, false);
             assert_eq!(decided.is_ok(), is_answered, "{request}");
         }
-        // An image request without origin headers.
+        // A web page tries to change the log level by loading the URL as an image. The browser sends neither `Origin`
+        // nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the request from curl's.
         let toggle = "GET /master/logging/toggle?level=1\nHost: 10.0.0.1\nUser-Agent: ";
         let image = format!("{toggle}Mozilla/5.0 (X11)");
         assert_eq!(decide(&image, false, false), Err(PageRefusal::OtherSite));
@@ -294,8 +296,8 @@ mod tests {
         );
     }
 
-    /// Without this check, a web page could load a URL of the daemon as an image, and learn from the `onload` event
-    /// whether a path exists.
+    /// If browsers could reach the daemon at an address such as `0.0.0.0`, a web page could load a `/files` URL as an
+    /// image, and learn from the `onload` event whether a file exists.
     #[test]
     fn refuses_browser_requests_to_aliases_of_loopback() {
         for host in ["0.0.0.0", "[::]", "[::ffff:7f00:1]", "[::ffff:0:0]"] {

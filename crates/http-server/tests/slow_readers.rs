@@ -162,7 +162,8 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
     assert!(answer.ends_with("here"), "{answer}");
 }
 
-/// Regression test: 9 MB of requests with blocked responses took 1 GB on a master.
+/// Regression test: peers sent 9 MB of requests and read none of the responses. The open streams took 1 GB of a
+/// master's memory.
 #[tokio::test]
 async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
     let server = Server::start(10 * PATIENCE).await;
@@ -182,7 +183,8 @@ async fn stalled_uploads_do_not_block_other_requests() {
     let server = Server::start(10 * PATIENCE).await;
     let upload = |stream: u32| {
         let mut request = http2_get(stream, "/upload");
-        // Turn the GET request into a POST request whose body is still to come.
+        // Turn the GET request into a POST request whose body is still to come: clear the frame's END_STREAM flag (byte
+        // 4), and set the HPACK entry for `:method: POST` (byte 9).
         (request[4], request[9]) = (4, 0x83);
         request
     };
@@ -198,14 +200,16 @@ async fn stalled_uploads_do_not_block_other_requests() {
     }
 }
 
-/// The peer reads from the socket, so it stays connected, but it never extends its flow control window.
+/// The client reads from the socket, so no write timeout closes the connection. But the client never sends a
+/// WINDOW_UPDATE, so the server must stop producing the endless response once its send buffer is full.
 #[tokio::test]
 async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let server = Server::start(PATIENCE).await;
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
     let mut peer = server.ask(&request).await;
-    // Read as much as the default stream window, including frame headers.
+    // Read as many bytes as HTTP/2's default flow control window allows the server to send. The count includes frame
+    // headers, so the loop ends slightly before the window is used up.
     let mut taken = 0;
     let mut buffer = vec![0; PIECE];
     while taken < 65_535 {

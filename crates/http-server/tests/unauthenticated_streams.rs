@@ -51,7 +51,8 @@ async fn endless() -> Body {
     Body::from_stream(first.chain(futures::stream::pending()))
 }
 
-/// Regression test: uncounted bodies of just under 64 KB took 1.6 GB on a master.
+/// Regression test: bodies just under 64 KB are exempt from the memory budget. Unauthenticated peers sent so many of
+/// these bodies that they took 1.6 GB of a master's memory.
 #[tokio::test]
 async fn limits_memory_of_unauthenticated_peers() {
     const STRANGERS: usize = 100;

@@ -28,7 +28,7 @@ pub fn executor(out: &mut Vec<u8>, info: &v1::ExecutorInfo, agent: &v1::AgentId)
         object.text("framework_id", info.framework_id.as_ref().map_or("", |id| &id.value));
         object.field("command", |out| command(out, &info.command.clone().unwrap_or_default()));
         object.field("resources", |out| of_messages(out, &info.resources));
-        // Command executors have no resources.
+        // The role is taken from the resources. Command executors have no resources, so they get no `role` field.
         if !info.resources.is_empty() {
             object.text("role", allocation_role(&info.resources));
         }

@@ -109,7 +109,7 @@ pub fn endpoint(resources: &Resources) -> Vec<v1::Resource> {
     resources.iter().map(endpoint_resource).collect()
 }
 
-/// Like [`endpoint`], for a single resource.
+/// Converts one resource to the format of Mesos' HTTP endpoints; see [`endpoint`].
 #[expect(deprecated, reason = "some clients understand only the older format")]
 pub fn endpoint_resource(resource: &Resource) -> v1::Resource {
     let mut message = resource.to_proto();

@@ -39,7 +39,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
     let mut is_first = true;
     loop {
         let begun = Instant::now();
-        // Cancel-safe: the future that does not complete is dropped and never resumed.
+        // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs have been dropped.
         let ended = tokio::select! {
             ended = listen(&channel, &sender, &mut is_first) => ended,
             () = sender.closed() => return,

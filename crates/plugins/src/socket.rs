@@ -21,7 +21,8 @@ pub(crate) fn channel(socket: &Path) -> Channel {
         let socket = socket.clone();
         async move { connect(&socket).await.map(TokioIo::new) }
     });
-    // The URI only appears in requests; plugins can ignore it.
+    // tonic requires a URI, but `dial` ignores it and connects to the Unix socket. The URI only fills the `:scheme` and
+    // `:authority` headers.
     Endpoint::from_static("http://plugin")
         .connect_timeout(CONNECT)
         .http2_keep_alive_interval(KEEP_ALIVE)

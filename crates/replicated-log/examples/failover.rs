@@ -20,7 +20,7 @@ type Failure = Box<dyn std::error::Error>;
 const STATE: &str = "state";
 const IDS: [u64; 3] = [1, 2, 3];
 
-/// Duration of the load before the leader is stopped.
+/// Time for which the group commits proposals before the benchmark stops the leader.
 const IN_USE: Duration = Duration::from_millis(300);
 
 struct Node {
@@ -99,8 +99,8 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     while !nodes.values().all(all) {
         std::thread::sleep(Duration::from_millis(1));
     }
-    // Use the connections for a while first. A connection that breaks right after opening counts as flapping,
-    // and reconnects only after a delay.
+    // Commit proposals for a while before stopping the leader. If a connection breaks right after it was opened, the
+    // transport waits before reconnecting, and that wait would inflate the measured failover time.
     let used = Instant::now();
     while used.elapsed() < IN_USE {
         first_commit(&mut nodes)?;

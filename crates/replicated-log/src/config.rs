@@ -61,8 +61,8 @@ pub enum Campaigns {
     /// Campaign automatically when the leader is lost.
     #[default]
     OnItsOwn,
-    /// Campaign only on [`Log::campaign`](crate::Log::campaign), except as the sole voter or as the target of a
-    /// leadership transfer.
+    /// Start an election only when the application calls [`Log::campaign`](crate::Log::campaign). The node still starts
+    /// an election by itself if it is the only voter, or if the leader transfers the leadership to it.
     WhenAsked,
 }
 
@@ -72,8 +72,9 @@ pub struct Config {
     /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new id. Under
     /// its old id it could vote twice in one term, because it has forgotten its votes.
     pub node_id: u64,
-    /// The initial members of a new group, including this node; identical on all initial members. Empty for a node that
-    /// joins an existing group. Sets the members only if the store has no log yet.
+    /// The ids of the initial members of a new group, including this node. The list must be identical on all initial
+    /// members, and empty on a node that joins an existing group. If the store already has a log, the members come from
+    /// that log instead of from this list.
     pub founders: Vec<u64>,
     /// Optional bootstrap data, such as the initial members' addresses in id order. It must be identical on all initial
     /// members. Until the group has an id, initial members with different data reject each other, so that two new
@@ -86,8 +87,8 @@ pub struct Config {
     pub state: Option<StateFamilies>,
     /// Maximum size of a received snapshot. It is held in memory while it is installed as one batch.
     pub max_snapshot_bytes: u64,
-    /// Duration of a tick. The thread sleeps through ticks at which nothing is due; a single-node group needs
-    /// no ticks.
+    /// Duration of a tick, the unit of `heartbeat_ticks` and `election_ticks`. The log's thread does not wake for every
+    /// tick, only when a heartbeat or a timeout is due. A single-node group has neither, so it uses no ticks.
     pub tick: Duration,
     /// The leader's heartbeat interval.
     pub heartbeat_ticks: usize,
@@ -109,11 +110,13 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the defaults for a single-node group.
+    /// Returns the default configuration, with `node_id` as the only initial member.
     ///
-    /// `retain_bytes` is 16 MiB, which replays in under a second. Heartbeats are sent every 100 ms. The
-    /// election timeout is one to two seconds, which even slow disks do not exceed. A broken connection to the
-    /// leader starts an election immediately (see the crate's README).
+    /// `retain_bytes` is 16 MiB; a log of that size is replayed in under a second.
+    ///
+    /// The timing defaults matter once the group has several nodes. Heartbeats are sent every 100 ms. The election
+    /// timeout is one to two seconds, so that a slow disk sync does not cause an election. If the connection to the
+    /// leader breaks, an election starts without waiting for that timeout (see the crate's README).
     pub fn new(node_id: u64) -> Self {
         Self {
             node_id,

@@ -8,7 +8,7 @@ macro_rules! deliberate_bug {
     };
 }
 
-/// Always false without the `deliberate-bugs` feature.
+/// Variant of the macro for builds without the `deliberate-bugs` feature: no bug is ever enabled.
 #[cfg(not(feature = "deliberate-bugs"))]
 macro_rules! deliberate_bug {
     ($name:ident) => {

@@ -16,7 +16,7 @@ use crate::transport::{Inbox, Transport};
 const TOLD_AT_ONCE: usize = 1024;
 const TOLD_BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Routes effects to the application and to other nodes.
+/// Executes the raft node's effects: sends events to the application, and messages and snapshots to other nodes.
 pub(crate) struct Dispatcher {
     pub events: EventSender,
     /// Events that were not sent to the application yet; see `flush`.

@@ -16,7 +16,8 @@ impl Drain for ToTracing {
     type Err = slog::Never;
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), slog::Never> {
-        // `tracing` requires constant levels. Raft logs every election step at info level, so map that to debug.
+        // This is a macro because `tracing` requires the level to be a constant. The `match` below maps raft's info
+        // level to debug, because raft logs every step of an election at info level.
         macro_rules! hand_over {
             ($level:expr) => {
                 if tracing::enabled!(target: "raft", $level) {

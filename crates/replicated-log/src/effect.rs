@@ -14,8 +14,8 @@ pub enum Effect {
         message: Vec<u8>,
     },
 
-    /// Send a snapshot outside raft's messages (see `source`). Report the outcome to
-    /// [`Node::state_sent`](crate::node::Node::state_sent).
+    /// Send a snapshot to another node. The snapshot travels as a separate stream of frames, which the `source` module
+    /// builds, and not in a raft message. Report the outcome to [`Node::state_sent`](crate::node::Node::state_sent).
     SendState(Recipient),
 }
 

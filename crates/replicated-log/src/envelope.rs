@@ -7,8 +7,8 @@
 const ENTRIES: u64 = 7;
 const SNAPSHOT: u64 = 9;
 
-/// Maximum number of entries in a message. A leader sends up to 4 MiB, and an entry with index, term and
-/// payload takes at least five bytes.
+/// Maximum number of entries in a message. A valid message stays below this limit: a leader sends at most 4 MiB of
+/// entries per message, and each entry takes at least five bytes.
 const MAX_ENTRIES: usize = 1 << 20;
 
 /// Scans an encoded raft message without decoding it. Returns the reason for rejecting the message, or `None` if it may

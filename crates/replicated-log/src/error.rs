@@ -157,7 +157,7 @@ pub enum MessageError {
     #[error("rejected a raft message from node {from}: {what}")]
     Unsound { from: u64, what: &'static str },
 
-    /// A response from a node that is not, or no longer, a member.
+    /// The message is a raft response from a node that is not, or is no longer, a member of the group.
     #[error("rejected a raft message from node {from}, which is not a member of the group")]
     NotMember { from: u64 },
 }
@@ -231,7 +231,8 @@ pub enum ProposeError {
     #[error("the replicated log has stopped")]
     Stopped,
 
-    /// The queue is full. Retry after receiving events.
+    /// The log's input queue is full. Keep receiving events and then retry, because the log stops emptying this queue
+    /// while too many events are unread.
     #[error("the replicated log's queue of proposals is full; try again later")]
     Full,
 

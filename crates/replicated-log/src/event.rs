@@ -7,8 +7,10 @@ use crate::error::LogError;
 /// An event of the log. Events are delivered in order.
 #[derive(Debug)]
 pub enum LogEvent {
-    /// This node is the leader in `term`. All entries committed in earlier terms have been delivered. The term
-    /// is the fencing token: every message from the leader carries it, and receivers reject lower terms.
+    /// This node is the leader in `term`. All entries committed in earlier terms have been delivered.
+    ///
+    /// The application can use `term` as a fencing token: if the leader puts the term into every message, receivers can
+    /// recognize a deposed leader by its lower term and reject its messages.
     Leader { term: u64 },
 
     /// This node is not the leader. Sent again whenever the known `leader` changes.
@@ -72,7 +74,7 @@ impl StateHold {
     /// Lets the log replace the state. The application must not read or write the state again until it receives
     /// [`LogEvent::Restored`].
     pub fn release(self) {
-        // If the log has stopped in the meantime, there is nothing to release.
+        // Ignore the error: sending fails only if the log has stopped and no longer waits for the release.
         let _ = self.released.send(());
     }
 }
@@ -104,7 +106,8 @@ pub enum DropReason {
     NoMember,
     #[error("the new member cannot vote yet, because it has not caught up with the leader's log")]
     NotCaughtUp,
-    /// The leader cannot be removed, because raft requires it to be a member.
+    /// The request would remove the current leader. That is not allowed, because raft requires the leader to be a
+    /// member of the group.
     #[error("the leader cannot be removed; hand over the leadership first")]
     Leads,
     #[error("the only voting member cannot be removed")]

@@ -135,8 +135,8 @@ impl Drop for EventSender {
     }
 }
 
-/// Receives a log's events. The stream ends after the log's thread has released the store. Dropping it stops
-/// the log.
+/// Receives a log's events. The events end only after the log's thread has dropped its handle of the store. Dropping
+/// this receiver stops the log.
 #[derive(Debug)]
 pub struct Events {
     channel: Arc<Channel>,

@@ -1,4 +1,4 @@
-//! Named steps at which tests check crash safety.
+//! Crash points: named places in the code at which a test can simulate a crash.
 
 /// Marks a step at which a test can simulate a crash. Does nothing without the `simulation` feature.
 #[cfg(not(feature = "simulation"))]

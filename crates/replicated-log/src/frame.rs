@@ -42,8 +42,9 @@ pub(crate) struct Header {
     pub group: GroupId,
     /// The index and term of the last log entry that the snapshot includes, and the members of the group.
     pub metadata: SnapshotMetadata,
-    /// Index of the log entry with the last membership change that `metadata` reflects. This may exceed
-    /// `metadata.index`, because the log applies membership changes itself while the application may lag behind.
+    /// Index of the log entry with the last membership change that the member list in `metadata` includes. This may
+    /// exceed `metadata.index`, which is the last entry that the application has applied. The reason is that the log
+    /// applies a membership change as soon as it is committed, without waiting for the application.
     pub conf_index: u64,
     pub families: Vec<String>,
 }
@@ -245,8 +246,9 @@ mod tests {
         for frame in [header().encode(), frame, end(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
-                    // A frame that is truncated between two column family names or before its first record still
-                    // decodes. The snapshot's checksum detects that truncation.
+                    // Some truncated frames still decode: a records frame that is cut before its first record, and a
+                    // header that is cut between two column family names. In a real transfer, the snapshot's checksum
+                    // detects these truncations.
                     Ok(Frame::Records(mut read)) => {
                         assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
                     }

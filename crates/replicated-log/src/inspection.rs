@@ -89,7 +89,8 @@ impl Inspection {
         self.entries.last().map_or(self.dropped.0, |entry| entry.index)
     }
 
-    /// Returns the term of the entry at `index`, if the log still has that term.
+    /// Returns the term of the entry at `index`. The term is known only for retained entries and for the last compacted
+    /// entry.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.dropped.0 {
             return Some(self.dropped.1);

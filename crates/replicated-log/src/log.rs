@@ -93,7 +93,8 @@ impl Log {
     /// The log's records are unreadable or inconsistent.
     pub fn node_id(store: &Store) -> Result<Option<u64>, StartError> {
         let Some(state) = records::load_state(store)? else { return Ok(None) };
-        // Logs of old releases do not store the node id. Such a log has a single voter, which is this node.
+        // Releases that supported only single-node groups did not store the node id. In such a log, the only voter is
+        // this node, so use the voter's id.
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 

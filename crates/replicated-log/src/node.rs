@@ -49,8 +49,8 @@ use crate::storage::LogStorage;
 /// takes.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// Maximum bytes of entries per message, unless a single entry is larger. Equals the size of the largest batch of
-/// proposals that the log's thread takes from its queue.
+/// Maximum total size of the entries in one raft message. A single larger entry is sent in a message of its own. The
+/// limit equals the size of one batch of proposals (`ROUND_BYTES`), so that a batch usually fits in one message.
 const MESSAGE_BYTES: u64 = 4 << 20;
 
 /// Maximum number of in-flight append messages per follower.
@@ -71,7 +71,8 @@ pub struct Node {
     reads_term: u64,
     /// The term that was announced in the last `Leader` event, while this node leads.
     leading: Option<u64>,
-    /// The leader that was announced in the last `NotLeader` event.
+    /// The `leader` field of the last `NotLeader` event sent to the application. Used to detect that the leader has
+    /// changed and a new event is due.
     told_leader: Option<u64>,
     told_removed: bool,
     /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
@@ -91,8 +92,8 @@ impl Node {
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
         let applied = storage.effective_applied(applied);
-        // `effective_applied` counts the first log entry as applied, but a single-node group may not have committed
-        // that entry yet. Raft requires that the applied index does not exceed the commit index.
+        // Cap the applied index at the commit index, as raft requires. The cap is needed because `effective_applied`
+        // always counts the first log entry as applied, although a single-node group may not have committed it yet.
         let applied = applied.min(storage.hard_state().commit);
         let raft_config = raft::Config {
             id: config.node_id,
@@ -231,8 +232,9 @@ impl Node {
             self.install(&ready, emit)?;
         }
         if self.is_writing() {
-            // Some writes are not synced yet. A `Ready` with a vote or a membership change was synced above and never
-            // gets here. Raft counts the entries of this `Ready` as durable only after `finish_write`.
+            // The disk sync is still pending, so advance raft without marking this `Ready`'s entries as durable;
+            // `finish_write` does that later. No messages or membership changes wait for the sync, because a `Ready`
+            // that has any is synced above and takes the `else` branch.
             debug_assert!(synced_messages.is_empty() && later.is_empty());
             self.raw.advance_append_async(ready);
         } else {
@@ -249,8 +251,9 @@ impl Node {
         Ok(())
     }
 
-    /// Writes the entries and the hard state of `ready` to the store. Waits for the disk sync unless `is_plain` is set,
-    /// which means that this node leads and `ready` has no vote, membership change or snapshot.
+    /// Writes the entries and the hard state of `ready` to the store. If `is_plain` is set, leaves the disk sync
+    /// pending instead of waiting for it. The caller sets `is_plain` if this node is the leader and `ready` has no new
+    /// vote, membership change or snapshot.
     fn persist(&mut self, ready: &mut Ready, is_plain: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
         if is_plain && !sync {

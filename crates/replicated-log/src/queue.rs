@@ -186,7 +186,7 @@ impl Queue {
         self.command(command)
     }
 
-    /// Queues a command without checking the queue's limit. The transport uses this to report lost connections and
+    /// Queues a command without checking the queue's limit. The transport uses this to report a lost connection or lost
     /// messages. Those reports need no limit, because each peer causes only a few.
     pub fn command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state();
@@ -220,7 +220,8 @@ impl Queue {
         self.wake(state, was_idle);
     }
 
-    /// Records the application's applied index. Does not wake the thread, which needs it only for its next write.
+    /// Records the index of the last entry that the application has applied. Does not wake the log's thread: the index
+    /// only allows old entries to be compacted, which can wait until the thread has other work.
     pub fn applied(&self, index: u64) {
         let mut state = self.state();
         state.applied = state.applied.max(Some(index));

@@ -15,24 +15,27 @@ const ENTRIES: &str = "log_entries";
 /// The column families that a store needs to hold a log, for its [`Layout`](mezzo_store::Layout).
 pub const FAMILIES: [&str; 2] = [STATE, ENTRIES];
 
-/// Term, vote and commit index. The commit index may lag, because it is saved only with the next write.
+/// Key of raft's `HardState`: term, vote and commit index. The stored commit index may be out of date, because a change
+/// of only that index is saved with the next write.
 pub(crate) const HARD_STATE: &[u8] = b"hard_state";
 
-/// The members of the group; empty on a node that is waiting to join.
+/// Key of raft's `ConfState`: the members of the group. The list is empty on a node that is waiting to join.
 pub(crate) const CONF_STATE: &[u8] = b"conf_state";
 
 /// Key of the log index of the last membership change that the stored member list (`conf_state`) includes. The value
 /// has 8 bytes, big-endian. A missing record means zero.
 pub(crate) const CONF_INDEX: &[u8] = b"conf_index";
 
-/// The snapshot metadata: index and term of the last compacted entry (initially zero), and the members at that
-/// index or later.
+/// Key of the record that describes where the log starts, stored as raft's `SnapshotMetadata`. It has the index and
+/// term of the last compacted entry (initially zero). It also has a member list, which may already include membership
+/// changes after that entry.
 pub(crate) const BASE: &[u8] = b"base";
 
-/// The node id, 8 bytes big-endian. Missing in logs from before multi-node support.
+/// Key of this node's id, 8 bytes big-endian. The record is missing in logs of releases that supported only single-node
+/// groups.
 pub(crate) const NODE: &[u8] = b"node";
 
-/// The id of the group, 16 bytes. Missing until the node has learnt it.
+/// Key of the group's id, 16 bytes. The record is missing until this node has learned the id.
 pub(crate) const GROUP: &[u8] = b"group";
 
 /// Key of the sorted ids of the group's initial members, 8 bytes big-endian each. The record exists only if the group
@@ -108,7 +111,8 @@ impl Source for Snapshot<'_> {
     }
 }
 
-/// Reads from salvaged records of `log_state`.
+/// Reads from an in-memory copy of the `log_state` column family, such as the records recovered from a damaged store.
+/// All other column families appear empty.
 impl Source for &Records {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
@@ -210,8 +214,8 @@ pub(crate) fn meeting(node_id: u64) -> Batch {
     Batch::new().put(STATE, [MET, &node_id.to_be_bytes()].concat(), [])
 }
 
-/// Returns whether the node is known to belong to the group. A read error counts as `false`; the store reports
-/// it separately.
+/// Returns whether `store` records node `node_id` as a known member of the group. Returns `false` on a read error; the
+/// store reports such errors itself.
 pub(crate) fn has_met(store: &Store, node_id: u64) -> bool {
     let key = [MET, &node_id.to_be_bytes()].concat();
     store.get(STATE, key).is_ok_and(|value| value.is_some())

@@ -12,8 +12,9 @@ use crate::records::{
     entry_key,
 };
 
-/// Number that is added to the highest known term if raft's hard state (term and vote) is lost. Agents must never see a
-/// term reused. This margin is enough, because a lost term can be only slightly higher than the known terms.
+/// Number that is added to the highest term found in the log entries if raft's hard state (term and vote) is lost. The
+/// repaired log must not reuse a term that agents may have seen already. The lost term can be only slightly higher than
+/// the terms of the entries, so this margin is enough.
 const TERMS_SKIPPED: u64 = 1000;
 
 /// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts
@@ -111,7 +112,8 @@ pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, ter
 /// term above `term`.
 pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Records {
     let mut state = Records::new();
-    // A snapshot must cover at least one entry.
+    // `base` is the position after which the log continues. It must be at least index 1, because raft treats a snapshot
+    // at index 0 as empty.
     let base = SnapshotMetadata {
         index: index.max(FOUNDING.0),
         term: index_term.max(FOUNDING.1),
@@ -141,8 +143,8 @@ fn put_alone(
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
     state.remove(FOUNDERS);
-    // Also replace the hash of the initial members (the founding tag). An initial member that never learned the old
-    // group id is checked against that hash instead, and must be rejected too.
+    // Also replace the hash of the initial members (the founding tag). A former member that never learned the old group
+    // id presents that hash when it connects. With the old hash in place, this node would accept it.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(MET));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());

@@ -62,7 +62,9 @@ fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
         MessageType::MsgAppendResponse => {
             let base = load::<SnapshotMetadata>(store, BASE)?.unwrap_or_default();
             let members = load::<ConfState>(store, CONF_STATE)?.unwrap_or_default();
-            // A node that is waiting for its first snapshot has no members, and its response acknowledges no entries.
+            // The acknowledged entry is not in the store. That is correct in two cases: the entry was compacted, or the
+            // node is still waiting for its first snapshot. Such a node has an empty member list, and its response
+            // acknowledges no entries.
             has_term && message.index <= base.index || members.voters.is_empty()
         }
         _ => has_term,

@@ -18,20 +18,20 @@ use crate::records::FOUNDING;
 /// outlives the process.
 const FILE: &str = "arriving-state";
 
-/// Sanity limit for a received snapshot: the maximum distance, in log entries, from its last applied entry to its last
-/// membership change. The change can be the later of the two, because the log applies membership changes itself while
-/// the application may lag behind.
+/// Sanity limit for a received snapshot: the maximum number of log entries by which its last membership change may be
+/// ahead of its last applied entry. The change can be ahead because the log applies membership changes as soon as they
+/// are committed, while the application may still be applying earlier entries.
 const ENTRIES_AHEAD: u64 = 1 << 32;
 
-/// An incoming snapshot. Dropping it frees the file.
+/// An incoming snapshot, buffered in a temporary file. Dropping the `Spool` frees the file's disk space.
 #[derive(Debug)]
 pub struct Spool {
     path: PathBuf,
     file: BufWriter<File>,
     header: Header,
     families: Vec<&'static str>,
-    /// The state of the checksum after the header frame. Verification starts from this state when the file is read
-    /// back.
+    /// The running checksum as it was after the snapshot's header frame. When the file is read back, the checksum of
+    /// the remaining frames is computed again from this value.
     head: Checksum,
     checksum: Checksum,
     bytes: u64,

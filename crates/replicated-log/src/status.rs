@@ -10,7 +10,7 @@ pub enum Role {
     Follower,
     /// Asks for votes.
     Candidate,
-    /// Leads, or has just been elected and has not committed anything yet: see [`Status::leading`].
+    /// Has won the election. [`Status::leading`] is set only later, once the node has committed an entry in its term.
     Leader,
     /// Replicates the leader's log without voting.
     Learner,
@@ -49,7 +49,8 @@ pub struct Status {
     pub term: u64,
     /// The leader that the node knows of in that term.
     pub leader: Option<u64>,
-    /// The term in which this node leads, if it does.
+    /// The term in which this node leads. `None` if it is not the leader, or has not yet committed an entry in its
+    /// term.
     pub leading: Option<u64>,
     pub group: Option<GroupId>,
     pub voters: Vec<u64>,

@@ -22,7 +22,7 @@ pub(crate) struct LogStorage {
     store: Store,
     hard_state: HardState,
     conf_state: ConfState,
-    /// Index of the log entry with the last membership change that `conf_state`, the member list, includes.
+    /// Index of the log entry whose membership change was last applied to `conf_state`, the member list.
     conf_index: u64,
     group: Option<GroupId>,
     founding: Option<FoundingTag>,
@@ -39,7 +39,7 @@ pub(crate) struct LogStorage {
     terms: VecDeque<(u64, u64)>,
     /// The column families that hold the application's state. Without them the log cannot send or install snapshots.
     state: Option<StateFamilies>,
-    /// Outgoing snapshot transfers; used to delay raft's retries.
+    /// The state of outgoing snapshot transfers. It adds a backoff when raft asks to send a node a snapshot again.
     pub transfers: Transfers,
 }
 
@@ -219,8 +219,9 @@ impl LogStorage {
         self.store.write_unsynced(batch)
     }
 
-    /// Stores the membership as of the committed and durable entry `index`. Syncs it together with the commit
-    /// index, because a node must never act on a membership that a crash could undo.
+    /// Stores the member list that results from the membership change in log entry `index`. That entry must be
+    /// committed and durable. The list is synced to disk together with the commit index, because a node must never act
+    /// on a membership that a crash could undo.
     pub fn set_members(&mut self, members: ConfState, index: u64) -> Result<(), WriteError> {
         assert!(
             index > self.conf_index && index <= self.last(),
@@ -248,8 +249,9 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Installs a snapshot in one synced batch. `state` replaces the application's column families. The hard state,
-    /// members and log bounds must change atomically, or raft 0.7 could not restart after a crash.
+    /// Installs a received snapshot. `state` is a batch that replaces the contents of the application's column
+    /// families. Raft's hard state, the member list and the log's new start go into the same synced batch, because raft
+    /// 0.7 could not restart if a crash left only some of them updated.
     pub fn install(
         &mut self,
         base: SnapshotMetadata,

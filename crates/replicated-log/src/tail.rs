@@ -1,11 +1,12 @@
-//! A cache of the newest entries, which raft reads again for delivery and for up-to-date followers.
+//! A cache of the newest log entries. Raft reads an entry again soon after appending it, to deliver it to the
+//! application and to send it to followers.
 
 use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// Maximum size of the cache of recent log entries, in encoded bytes. The cache fits two of the largest batches of
-/// proposals that the log's thread writes at once.
+/// Maximum size of the cache of recent log entries, in encoded bytes. This is twice the maximum size of the proposals
+/// that the log's thread writes in one batch.
 const TAIL_BYTES: u64 = 8 << 20;
 
 /// The newest entries of the log, without gaps.

@@ -148,7 +148,8 @@ fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     drop(machine);
 
     let machine = Machine::start(dir.path(), u64::MAX);
-    // Entries that are replayed after a restart have no token, because tokens are not persisted.
+    // A token is the id that a proposer gives its proposal. Tokens are not persisted, so the entries that are replayed
+    // after a restart have the token `None`.
     assert_eq!(
         machine.events,
         ["4 in 1 is payload 2 of None", "5 in 1 is payload 3 of None", "leader in 2"]
@@ -222,7 +223,8 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
 
-    // Restart with a fully compacted log. No payload is delivered again, so the only event is the new leadership.
+    // Restart with a fully compacted log. No entries are left to deliver again, so the only event says that this node
+    // leads in term 2.
     let mut machine = Machine::start(dir.path(), 1000);
     assert_eq!(machine.events, ["leader in 2"]);
     machine.propose(600);
@@ -247,7 +249,8 @@ fn log_length(dir: &Path) -> u64 {
 fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 150);
-    // Tokens count up from 0, so the next proposal's token equals the number of entries delivered so far.
+    // Each round proposes and delivers one entry. `delivered` counts the entries of earlier rounds, and also serves as
+    // the id (token) of this round's proposal.
     for delivered in 0..12 {
         machine.propose(delivered);
         let proposed = after_crash(dir.path(), 0);
@@ -558,7 +561,7 @@ fn thread_batches_queued_proposals() {
     let tokens = until(&mut events, 9999);
     let replayed = std::iter::repeat_n(None, 6000);
     assert!(tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))), "all, once, in order");
-    // One sync for the new term and one for all proposals.
+    // The restarted log synced twice: once to store its new raft term, and once for all 10,000 proposals together.
     assert_eq!(store.counts().synced_writes - before, 2);
     assert_eq!(log.status().leading, Some(2));
     finish(log, events);
@@ -577,11 +580,12 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     finish(other, events);
     drop(open(dir.path()));
 
-    // Dropping the receiver also stops the log, once the next proposal wakes it.
+    // Dropping the event receiver also stops the log. The log's thread notices this only when a proposal wakes it.
     let (log, events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
     drop(events);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    // Proposals may fill the queue before the log notices.
+    // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full, until the log notices
+    // that the event receiver is gone.
     while log.propose(3, b"z".to_vec()) != Err(crate::ProposeError::Stopped) {
         assert!(std::time::Instant::now() < deadline, "the log goes on without a consumer");
         std::thread::yield_now();

@@ -16,8 +16,8 @@ pub(crate) struct Transfers {
     /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
     /// up meanwhile, because raft sends the recipient no entries until then.
     running: BTreeSet<u64>,
-    /// For each recipient, the lowest index that its snapshot covers. The item is removed once the recipient has
-    /// acknowledged the entries up to that index.
+    /// For each recipient, the log index up to which its snapshot is known to reach; the snapshot may be newer. A
+    /// recipient is removed from the map once it has acknowledged the entries up to that index.
     awaited: BTreeMap<u64, u64>,
     /// Retry state by recipient: the number of snapshot transfers attempted, and the earliest tick for the next
     /// attempt.
@@ -44,12 +44,14 @@ impl Transfers {
         self.ticks += 1;
     }
 
-    /// Returns whether the leader of `term` may start a transfer to `to`.
+    /// Returns whether this node, as leader in `term`, may start a snapshot transfer to node `to`. Returns `false`
+    /// during the backoff after an earlier attempt.
     pub fn is_due(&self, to: u64, term: u64) -> bool {
         self.term != term || self.begun.get(&to).is_none_or(|(_, due)| *due <= self.ticks)
     }
 
-    /// Records that the leader of `term` starts sending `to` a snapshot of at least `index`.
+    /// Records that this node, as leader in `term`, starts sending a snapshot to node `to`. The snapshot covers the log
+    /// at least up to `index`.
     pub fn begin(&mut self, to: u64, term: u64, index: u64) {
         if self.term != term {
             self.term = term;
@@ -65,9 +67,12 @@ impl Transfers {
         *due = self.ticks + wait.min(self.longest_wait_ticks);
     }
 
-    /// Records the end of a transfer. Returns `false` if the report is a duplicate or belongs to an earlier term; the
-    /// caller must not pass such a report to raft. After a successful transfer, the entries that follow the snapshot
-    /// are kept until the recipient confirms the installation.
+    /// Records that the snapshot transfer to node `to`, started in `term`, has ended. `is_whole` is true if the whole
+    /// snapshot was sent. In that case the log entries after the snapshot stay protected from compaction until the
+    /// recipient acknowledges the snapshot.
+    ///
+    /// Returns `false` if the end was already recorded, or if the transfer is from an earlier term. The caller must
+    /// then not report the end to raft.
     pub fn end(&mut self, to: u64, term: u64, is_whole: bool) -> bool {
         if self.term != term || !self.running.remove(&to) {
             return false;

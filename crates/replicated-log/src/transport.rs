@@ -51,7 +51,8 @@ pub struct Inbox {
     pub(crate) config: Arc<Config>,
     /// Hash of the group's initial members (founders), if this node was among them.
     pub(crate) founding: Option<FoundingTag>,
-    /// A random id of this process.
+    /// A random id that this process chooses at startup. It lets other nodes tell this process from earlier runs of the
+    /// same node.
     pub(crate) life: [u8; 16],
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
@@ -63,8 +64,8 @@ pub struct Inbox {
     /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
     /// limit disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
-    /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
-    /// random id (`life`) that it chose at startup.
+    /// For each node id, the random id (`life`) of the process that last presented this group's id in a connection
+    /// handshake. Each process chooses that id at startup, so the id changes when a node restarts.
     pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::about`] of each other node.
     pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,

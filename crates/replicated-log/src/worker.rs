@@ -19,11 +19,13 @@ use crate::transport::{Inbox, Transport};
 /// When the leader is lost, the followers start elections one after another, with this delay between them. The delay is
 /// long enough for one election, including its two disk syncs.
 const TURN: Duration = Duration::from_millis(10);
-/// Maximum random delay of a campaign at startup. Retries use multiples of this delay.
+/// Maximum random delay before a node starts its first election after startup. Retries of a failed election use
+/// multiples of this delay.
 const JITTER: Duration = Duration::from_millis(20);
 
-/// Number of quick campaign retries, with doubling jitter, before falling back to the election timeout. Retries
-/// help if other nodes notice the failure late, votes split, or disks are slow.
+/// Number of times that a node without a leader quickly starts another election, before it falls back to waiting for
+/// the election timeout. The maximum random delay doubles with each retry. An election can fail because other nodes
+/// notice the leader's failure late, votes are split, or disks are slow.
 const RETRIES: u32 = 5;
 
 pub(crate) struct Worker {
@@ -78,8 +80,9 @@ impl Worker {
             self.node.campaign()?;
             self.drive()?;
         } else {
-            // This node knows no leader, so it campaigns soon. If the group does have a leader, the other nodes ignore
-            // the campaign.
+            // A node that has just started knows no leader, so start an election soon instead of waiting for the
+            // election timeout. This is harmless if the group has a leader, because the other nodes then ignore the
+            // vote requests.
             self.retries = RETRIES;
             self.hurry(Duration::ZERO, JITTER);
         }
@@ -155,8 +158,8 @@ impl Worker {
         // heartbeats before its election timeout expires.
         let ticks = self.clock.passed(at_once);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
-            // A heartbeat or timeout is due, so wait for the pending disk sync first. A leader whose disk hangs then
-            // stops sending heartbeats, and the other nodes replace it.
+            // A heartbeat or timeout is due, so wait for the pending disk sync first. This deliberately blocks a leader
+            // whose disk hangs: it stops sending heartbeats, and the other nodes elect a new leader.
             node.drive(&mut emit)?;
         }
         for _ in 0..ticks {
@@ -166,8 +169,8 @@ impl Worker {
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.hurry(TURN * self.node.turn(), TURN / 4);
-            // Run raft now to send the response to a pre-vote request, if this node had ignored such a request while it
-            // still had a leader.
+            // While this node still had a leader, it may have ignored another node's pre-vote request. `hurry` has
+            // passed that request to raft again, so run raft now to send the response.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
@@ -185,7 +188,7 @@ impl Worker {
         (self.node.config().election_ticks / 4).max(1)
     }
 
-    /// Schedules a campaign after `begin` plus a random delay of up to `limit`.
+    /// Makes this node start an election after the delay `begin` plus a random delay of up to `limit`.
     fn hurry(&mut self, begin: Duration, limit: Duration) {
         let tick = self.node.config().tick.max(Duration::from_micros(1));
         let ticks = |time: Duration| (time.as_nanos() / tick.as_nanos()) as usize;

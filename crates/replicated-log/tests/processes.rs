@@ -93,7 +93,7 @@ fn delivered_entries_survive_kill_9() {
                 assert!(index > applied);
                 apply(&store, index, payload);
             }
-            // Each start of the log begins a new term.
+            // Each start of the log begins a new term. The four child processes used terms 1 to 4.
             LogEvent::Leader { term } => break assert_eq!(term, 5),
             other => panic!("{other:?}"),
         }

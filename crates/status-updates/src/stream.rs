@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use mezzo_types::Uuid16;
 
-/// Number of acknowledged uuids that a stream remembers, to recognise duplicate updates and acknowledgements. A
-/// small number is enough, because senders repeat only updates in flight.
+/// Number of acknowledged uuids that a stream remembers, to recognise duplicate updates and acknowledgements. A small
+/// number is enough: only the update in flight is ever resent, so duplicates are always of recent updates.
 pub const REMEMBERED_ACKNOWLEDGEMENTS: usize = 32;
 
 /// A status update. This crate does not inspect `body`; it only returns the body to the caller for sending.

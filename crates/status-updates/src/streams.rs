@@ -82,8 +82,9 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
 
     /// Queues an update, and creates its stream if needed.
     ///
-    /// A terminal update brings the next retry forward. Each retry carries the latest state, so the receiver learns of the end within the
-    /// first retry interval, even if it never acknowledges the update in flight.
+    /// If a terminal update has to wait behind an unacknowledged update, that earlier update is resent within
+    /// `Backoff::first`. The caller attaches the latest state to each update that it sends. The receiver therefore soon
+    /// learns that the task or operation has ended, even if it acknowledges nothing.
     ///
     /// # Errors
     /// The stream already has a different terminal update.

@@ -65,8 +65,9 @@ impl Batch {
         self.changes.push(BatchOp::Put { family, key: key.into(), value: value.into() });
     }
 
-    /// Raises the store's format version. Use it in the batch with the first change that needs the new format;
-    /// older binaries then refuse the store. The caller must never lower the version.
+    /// Adds a change that raises the store's format version. Put it in the same batch as the first data that needs the
+    /// new format, so that older binaries refuse to open the store from then on. The caller must never lower the
+    /// version.
     pub fn add_format(&mut self, kind: &str, version: u32) {
         let marker = Marker { version, kind: kind.to_owned() };
         self.add_put(DEFAULT_COLUMN_FAMILY_NAME, FORMAT_KEY, marker.encode());

@@ -17,7 +17,8 @@ impl DirectoryIdentity {
         Self { dir: dir.to_owned(), identity: identity(dir) }
     }
 
-    /// Returns whether the path is missing, leads to another directory, or no longer contains the store.
+    /// Returns whether the store's directory was removed, was replaced by another directory, or no longer contains the
+    /// store.
     pub fn is_gone(&self) -> bool {
         self.identity.is_some()
             && (identity(&self.dir) != self.identity || !self.dir.join("CURRENT").exists())

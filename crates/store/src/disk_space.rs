@@ -50,7 +50,8 @@ pub(crate) struct DiskSpace {
     /// Free bytes, excluding the blocks reserved for root.
     pub free: u64,
     pub total: u64,
-    /// The file system has fewer free inodes than their headroom. Never true without a limit on inodes, as on btrfs.
+    /// True if too few inodes are free to accept new work (see `HEADROOM_INODES`). Always false on a file system that
+    /// has no inode limit, such as btrfs.
     pub lacks_inodes: bool,
 }
 
@@ -95,7 +96,7 @@ pub struct Shortage {
     /// Free space in bytes below which new work is rejected. This space is kept for the writes of work that was already
     /// accepted.
     pub headroom: u64,
-    /// True if even the writes of existing work have to wait in memory.
+    /// True if the disk is completely full, so that even the writes of already accepted work have to wait in memory.
     pub full: bool,
     /// True if a disk quota is exceeded. `free` may still be large then, because it describes the whole file system.
     pub quota: bool,
@@ -211,7 +212,7 @@ impl SpaceMonitor {
         let Some(room) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);
         let had = allocate(&probe, room.reserve());
-        // Remove the probe file even if its allocation failed halfway.
+        // Remove the temporary file even if its allocation failed halfway.
         let removed = fs::remove_file(&probe);
         had.is_ok() && removed.is_ok()
     }

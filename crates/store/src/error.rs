@@ -182,15 +182,15 @@ impl WriteError {
         match cause {
             Cause::ReadOnly => Self::ReadOnly { dir, source },
             // When the file system becomes read-only, writes in progress fail with EIO instead of EROFS. Detect that
-            // case with a probe.
+            // case by trying to create a file.
             Cause::Other if turned_read_only(&dir) => Self::ReadOnly { dir, source },
             _ => Self::Failed { dir, source },
         }
     }
 }
 
-/// Returns whether creating a file in `dir` fails with EROFS. The mount flags cannot tell, because ext4 leaves
-/// them unchanged.
+/// Returns whether creating a file in `dir` fails with EROFS. Checking the mount flags would not work: when ext4 turns
+/// read-only after an error, it leaves those flags unchanged.
 fn turned_read_only(dir: &Path) -> bool {
     let probe = dir.join("probe");
     match std::fs::File::create(&probe) {
@@ -271,8 +271,8 @@ enum Cause {
 }
 
 impl Cause {
-    /// Classifies an error by its text, which ends with `strerror`'s message. RocksDB's C interface drops the
-    /// subcode.
+    /// Classifies an error by its text, which ends with `strerror`'s message. The text is the only source, because
+    /// RocksDB's C interface does not pass on the detailed error code (`Status::SubCode`).
     fn of(error: &rocksdb::Error) -> Self {
         let text = error.as_ref();
         let has = |part: &str| text.contains(part);

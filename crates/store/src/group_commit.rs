@@ -38,8 +38,9 @@ const SYNC_PATIENCE: Duration = Duration::from_millis(50);
 /// seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Time that RocksDB gets to resume once the disk has space again. It retries every five seconds, but never if it could not create
-/// a new WAL file.
+/// Maximum time to wait for RocksDB to accept writes again once a full disk has free space. RocksDB normally tries to
+/// recover every five seconds. The timeout is needed because RocksDB never recovers if it has failed to create a new
+/// WAL file.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Approximate overhead per change in a RocksDB batch, in bytes.
@@ -86,7 +87,7 @@ enum Synced {
 
 #[derive(Default)]
 struct State {
-    /// Time of the oldest write that no started sync covers.
+    /// Time of the oldest write for which no sync has started yet.
     dirty_since: Option<Instant>,
     waiting: Vec<Callback>,
     held: Held,
@@ -191,7 +192,8 @@ impl GroupCommit {
         let mark = state.take_mark();
         drop(state);
         let mut options = WriteOptions::default();
-        // Make RocksDB fail instead of waiting for a memtable flush; the batch is then held in memory.
+        // The writer must not block. If RocksDB would have to wait for a memtable flush, make it return an error
+        // instead. The batch is then queued in memory, and the sync thread writes it later.
         options.set_no_slowdown(true);
         let logged = self.put(&batch, mark, &options);
         mezzo_fault_points::hit!("store.logged");
@@ -292,8 +294,8 @@ impl GroupCommit {
                 "no space left on the file system of the store: writes are waiting in memory; \
                  free some space (no restart is needed)"
             }
-            // Keep the reserve file (space preallocated for emergencies) for now. Its space is needed later to reopen
-            // the store.
+            // With an exceeded quota, do not delete the reserve file (space preallocated for emergencies) yet. The
+            // store must be reopened to recover, and reopening needs that space.
             OutOfSpace::Quota => {
                 "the disk quota of the store is used up: writes cannot be synced to disk; free \
                  some space, and the daemon then restarts itself to reopen the store"
@@ -408,8 +410,8 @@ impl GroupCommit {
         let flushed = self.db.flush_wal(true);
         mezzo_fault_points::hit!("store.synced");
         if let Err(error) = flushed {
-            // A quota error at sync time, as on a network file system, is fatal: an unknown part of the WAL is
-            // lost.
+            // Unlike a full disk, an exceeded quota during a sync is fatal, because an unknown part of the WAL is then
+            // lost. This happens on network file systems, which may report the quota error only at the sync.
             if WriteError::out_of_space(&error) == Some(OutOfSpace::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }

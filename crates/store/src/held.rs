@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use crate::batch::Batch;
 use crate::group_commit::Callback;
 
-/// Maximum total size and number of the batches that wait in memory. These limits are only a safety net, because
-/// the batches come from work that was already accepted. They are large enough for an agent that checkpoints large
-/// tasks several times during one slow sync.
+/// Maximum total size and number of the batches that wait in memory. These limits should rarely be reached: while the
+/// disk is full, new work is rejected, so only work that was already accepted adds batches. The limits are large enough
+/// for an agent that checkpoints large tasks several times during one slow sync.
 ///
 /// An empty queue accepts a batch of any size, because that batch's memory is already allocated.
 const HELD_BYTES_MAX: usize = 128 << 20;
@@ -66,7 +66,7 @@ impl Held {
         Some((batch, notice))
     }
 
-    /// Returns the last popped batch to the front.
+    /// Puts a batch that `pop` returned back at the front of the queue.
     pub fn unpop(&mut self, batch: Batch, notice: Notice) {
         self.bytes += batch.bytes();
         self.batches.push_front((batch, notice));

@@ -9,8 +9,8 @@ pub struct Layout {
     pub kind: &'static str,
     /// The newest format that this binary reads. Raise it when older binaries can no longer read the data.
     pub version: u32,
-    /// The format version of a new store; defaults to `version`. See
-    /// [`Batch::add_format`](crate::Batch::add_format).
+    /// The format version that a newly created store gets; defaults to `version`.
+    /// [`Batch::add_format`](crate::Batch::add_format) raises a store's version later.
     pub first_version: u32,
     /// Names of the column families. Missing families are created, and unlisted families are kept. Add new
     /// names at the end, because repair identifies families by position.
@@ -27,7 +27,8 @@ impl Layout {
         Self { kind, version, first_version: version, families }
     }
 
-    /// Sets the format of new stores, for a daemon that writes an older format until it is upgraded explicitly.
+    /// Sets the format version that a newly created store gets. Use it for a daemon that can read a newer format, but
+    /// keeps writing an older format until the store is explicitly upgraded.
     #[must_use]
     pub fn begun_with(mut self, version: u32) -> Self {
         self.first_version = version;

@@ -154,7 +154,9 @@ pub(crate) fn lock_holder(dir: &Path) -> String {
     }
 }
 
-/// Lines look like `1: POSIX  ADVISORY  WRITE 4711 fe:00:1048602 0 EOF`; waiters have `->` after the number.
+/// Returns the pid that holds a POSIX write lock on `inode`. `locks` is the text of `/proc/locks`, whose lines look
+/// like `1: POSIX  ADVISORY  WRITE 4711 fe:00:1048602 0 EOF`. Lines of processes that only wait for a lock have `->`
+/// after the first field, and are skipped.
 fn holder_of_inode(locks: &str, inode: u64) -> Option<u32> {
     let inode = inode.to_string();
     locks.lines().find_map(|line| {

@@ -21,8 +21,9 @@ const BLOCK: u64 = 512;
 /// needed because every file has a few unused bytes in its last block.
 const WORTHWHILE: u64 = 64 << 10;
 
-/// Extends the newest log file to its allocated size. Concurrent writes are unaffected. If RocksDB has just
-/// closed the file, the extra space stays allocated until the file is deleted.
+/// Sets the length of the newest write-ahead log file to the size that RocksDB has preallocated for it. This is safe
+/// while RocksDB writes to the file. If RocksDB closes the file at the same moment, the only harm is that the unused
+/// space stays allocated until the file is deleted.
 pub(crate) fn extend(dir: &Path) -> io::Result<()> {
     let Some(path) = wal::files(dir)?.pop() else { return Ok(()) };
     let log = File::options().write(true).open(path)?;

@@ -1,8 +1,9 @@
 //! Recovers the readable records of a damaged store and builds a new store from them.
 //!
-//! The damaged data is never modified. [`Salvage::read`] only reads, and [`Salvage::replace`] builds a new
-//! store and swaps the directories atomically. RocksDB's own repair loses column families that exist only in
-//! the write-ahead log. It is therefore used only on a copy, to find the tables if the manifest is damaged.
+//! The damaged data is never modified. [`Salvage::read`] only reads, and [`Salvage::replace`] builds a new store and
+//! swaps the directories atomically. RocksDB's own repair loses column families that exist only in the write-ahead log.
+//! That repair therefore runs only on a copy, to find the SST files if RocksDB's manifest, which lists them, is
+//! damaged.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -117,7 +118,8 @@ impl Salvage {
         self.replace_and_keep(dir, layout, "damaged")
     }
 
-    /// Like [`Salvage::replace`], but keeps the old store under a name that contains `was` instead of "damaged".
+    /// Like [`Salvage::replace`], but the caller chooses the name under which the old store is kept:
+    /// `<dir>.<was>-<number>` instead of `<dir>.damaged-<number>`.
     ///
     /// # Errors
     /// See [`Salvage::replace`].
@@ -150,7 +152,8 @@ impl Salvage {
         drop(store);
         let facts = fs::metadata(dir).map_err(file(dir))?;
         fs::set_permissions(&fresh, facts.permissions()).map_err(file(&fresh))?;
-        // Swap atomically: a daemon would mistake a missing store for its first start.
+        // Swap the old and the new directory atomically. If a crash left no store at `dir`, the daemon would assume
+        // that it is starting for the first time.
         renameat2(AT_FDCWD, &fresh, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| file(dir)(errno.into()))?;
         let mut number = 1;
@@ -354,7 +357,8 @@ fn beside(dir: &Path, what: &str) -> PathBuf {
     dir.with_file_name(name)
 }
 
-/// Removes a directory left by an interrupted repair. Only repair uses these names.
+/// Removes a temporary directory that an interrupted repair may have left. This is safe because only a repair creates
+/// directories with such a name (`<store>.salvage`, `<store>.repaired`).
 fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     match fs::remove_dir_all(dir) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {

@@ -135,8 +135,8 @@ impl Store {
         Ok(())
     }
 
-    /// Like [`Store::write`], but schedules no sync; the next sync covers the batch. Use it for data that can
-    /// be rebuilt from synced data.
+    /// Like [`Store::write`], but schedules no sync. The batch becomes durable only when another write causes a sync.
+    /// Use it for data that can be rebuilt from synced data after a power loss.
     pub fn write_derived(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         self.group().log(batch, Notice::Nobody)?;
@@ -197,14 +197,15 @@ impl Store {
         Ok(Unsynced::new(self.clone(), ticket, logged.and_then(Notice::into_callback)))
     }
 
-    /// Checks that there is enough disk space to accept and finish new work. Costs one system call. Writes do
-    /// not depend on this check.
+    /// Checks that there is enough disk space to accept and finish new work, such as a task launch. Costs one system
+    /// call. The check is only advice to the caller: the store still accepts writes when it fails.
     pub fn check_disk_space(&self) -> Result<(), Shortage> {
         simulated!(self, disk => disk.check_disk_space());
         self.group().check_disk_space()
     }
 
-    /// Returns details if a running or the latest sync took a second or more. A slow disk causes no rejections.
+    /// Returns details if a sync has been running for a second or more, or if the latest sync took that long. This is
+    /// only information: unlike a lack of space, a slow disk does not make `check_disk_space` reject new work.
     pub fn slowness(&self) -> Option<Slowness> {
         self.group().slowness()
     }

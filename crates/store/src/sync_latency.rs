@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 /// Duration from which a sync counts as slow. A healthy disk takes milliseconds.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// After a slow sync, the disk counts as slow for this long, or until the next sync ends. This is also the minimum
-/// interval between warnings about a slow disk.
+/// Time for which the disk still counts as slow after a slow sync has ended, unless a fast sync follows sooner. This is
+/// also the minimum interval between warnings about a slow disk.
 const MEMORY: Duration = Duration::from_secs(60);
 
 /// Details of a slow disk, displayed as a message for operators.

@@ -149,7 +149,8 @@ fn derived_writes_cause_no_sync() {
     store.write_and_sync(Batch::new().put(NUMBERS, "a", "1")).expect("syncs");
     store.write_derived(Batch::new().put(NUMBERS, "b", "2")).expect("writes");
     assert_eq!(store.get(NUMBERS, "b").expect("reads").as_deref(), Some(&b"2"[..]));
-    // Closing the store runs any scheduled sync.
+    // Closing the store would run a sync if one were scheduled. The count stays at 1, which shows that `write_derived`
+    // scheduled no sync.
     drop(store);
     assert_eq!(syncs.load(Ordering::Relaxed), 1);
     assert_eq!(keys(&open(dir.path()), NUMBERS, ""), ["a", "b"]);
@@ -444,7 +445,8 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             ends.push(log_length(dir.path()));
         }
         if !synced && store.counts().syncs > 0 {
-            // A background flush synced the writes, so the unsynced case cannot be tested.
+            // This round tests damage to unsynced writes, but the store's periodic sync has already synced them. Skip
+            // the round.
             continue;
         }
         for (number, end) in ends[1..].iter().enumerate() {
@@ -482,7 +484,8 @@ fn discards_records_after_gap_in_log() {
         store.write_derived(batch).expect("writes");
         log_length(dir.path())
     };
-    // Align records to blocks, so that the block after a gap starts with a valid record.
+    // The test later zeroes parts of the write-ahead log. Size the records so that every log block starts with a whole
+    // record. The block after a zeroed part then still looks valid.
     let before = write(0, 200);
     let overhead = write(1, 200) - before - 200;
     let begin = (before + 200 + overhead).next_multiple_of(RECORD) + RECORD;

@@ -34,8 +34,9 @@ pub(crate) fn database() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // A power loss leaves a torn or zeroed tail. Recover all records before the first damaged record, which
-    // include all synced writes. Log recycling stays off, because it would leave old records after the tail.
+    // After a power loss, the end of the write-ahead log may be partly written or zeroed. `PointInTime` recovers all
+    // records before the first damaged record, which include all synced writes. RocksDB's reuse of old log files
+    // (`recycle_log_file_num`) stays off, because a reused file has stale records after its end.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);
     // Flush all column families atomically. To recover from a full disk, RocksDB flushes all column families and starts

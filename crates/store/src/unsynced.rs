@@ -35,8 +35,9 @@ impl Unsynced {
         Self { backend: Backend::Simulated(disk) }
     }
 
-    /// Syncs the batch on the store's thread, then calls `then`, which must not block or panic. Returns `false`
-    /// and does nothing if the batch is held in memory.
+    /// Starts syncing the batch on the store's sync thread and returns `true`. That thread calls `then` after the sync;
+    /// `then` must not block or panic. Returns `false` and does nothing if the batch is still queued in memory because
+    /// the disk is full or slow.
     pub fn begin(&mut self, then: impl FnOnce() + Send + 'static) -> bool {
         match &mut self.backend {
             Backend::Rocks { store, callback, .. } => {

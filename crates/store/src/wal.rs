@@ -21,7 +21,8 @@ const BLOCK: usize = 32_768;
 const RECORD_HEADER: usize = 7;
 const BATCH_HEADER: usize = 12;
 
-/// The header of an empty record with an invalid checksum.
+/// The header of an empty record with an invalid checksum. It is written into a damaged log to make RocksDB stop its
+/// replay at that point.
 const UNSOUND: [u8; RECORD_HEADER] = [0xff, 0xff, 0xff, 0xff, 0, 0, FULL];
 
 const FULL: u8 = 1;
@@ -34,7 +35,7 @@ const LAST: u8 = 4;
 pub(crate) struct Damage {
     pub path: PathBuf,
     pub offset: u64,
-    /// True if the damaged records had been synced.
+    /// True if the damaged records had been synced, so that the damage has destroyed data that was reported as durable.
     pub is_loss: bool,
 }
 
@@ -119,7 +120,8 @@ fn written(bytes: &[u8]) -> usize {
 
 /// Looks for damage that RocksDB would silently ignore on opening.
 pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
-    // The sequence number of the last change to be replayed, and the position where replay stops.
+    // `last` is the sequence number of the last change that RocksDB can replay. `damage` is the damaged part at which
+    // the replay would stop.
     let mut last: Option<u64> = None;
     let mut damage: Option<Damage> = None;
     // True if a batch after the damage leaves a gap in the sequence numbers.

@@ -13,8 +13,9 @@ use crate::verbosity::Verbosity;
 /// The filter used without `--log-level` and `RUST_LOG`.
 const DEFAULT_FILTER: &str = "info";
 
-/// Libraries whose warnings are hidden by default. The ZooKeeper client warns on every failed connection, which
-/// Mezzo reports once. h2 warns about odd frames, which would let any client fill the disk.
+/// Filter directives that hide the warnings of noisy libraries by default. The ZooKeeper client warns on every failed
+/// connection, whereas Mezzo reports the failure once. h2 warns about unexpected HTTP/2 frames, so any client could
+/// fill the disk with log lines.
 const QUIET: &str = "zookeeper_client=error,h2=error";
 
 /// Failure to set up logging.

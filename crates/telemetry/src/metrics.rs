@@ -145,8 +145,8 @@ impl Metrics {
         lock(&self.shared.snapshot_sources).push(Arc::new(read));
     }
 
-    /// Registers a callback that adds labelled metrics on each Prometheus scrape. It may block
-    /// [`Metrics::render_prometheus`].
+    /// Registers a callback that adds labelled metrics on each Prometheus scrape. The callback is allowed to block;
+    /// [`Metrics::render_prometheus`] waits for it.
     pub fn family_source(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
         lock(&self.shared.family_sources).push(Arc::new(read));
     }

@@ -38,7 +38,8 @@ impl ServiceManager {
     /// Reads the configuration from this process's environment.
     ///
     /// # Errors
-    /// A variable is invalid. Ignoring it would leave the manager waiting for a notification.
+    /// `NOTIFY_SOCKET` or a watchdog variable is invalid. This is an error because the service manager would otherwise
+    /// wait for notifications that never come.
     pub fn from_environment() -> Result<Self, ServiceError> {
         Self::from_variables(std::env::var_os, std::process::id())
     }

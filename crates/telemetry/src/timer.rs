@@ -29,7 +29,7 @@ pub struct Timing<'a> {
 }
 
 impl Timer {
-    /// Creates an unregistered timer.
+    /// Creates a timer that is in no registry yet. `Metrics::show_timer` registers it for export.
     pub fn new() -> Timer {
         // The buckets double from 0.1 ms to 1.6 s, and then grow by a factor of four up to 105 s.
         let buckets =
@@ -51,8 +51,8 @@ impl Timer {
         Timing { timer: self, since: Instant::now() }
     }
 
-    /// Returns the statistics in milliseconds, under Mesos' names below `name`. Without samples, returns only
-    /// the count.
+    /// Returns the statistics in milliseconds, named as in Mesos: `<name>` for the latest duration, then
+    /// `<name>/count`, `<name>/min` and so on. If no duration was recorded, returns only the count.
     pub(crate) fn statistics(&self, name: &str) -> Vec<(String, f64)> {
         let latest = self.latest();
         let Some(&last) = latest.back() else {
@@ -106,7 +106,7 @@ mod tests {
     fn statistics_cover_latest_durations() {
         let timer = Timer::new();
         assert_eq!(timer.statistics("x_ms"), [("x_ms/count".to_owned(), 0.0)]);
-        // The first hundred durations drop out of the window of a thousand.
+        // The statistics cover only the latest 1000 durations, so the 100 huge durations at the start must not show up.
         for ms in (0..100).map(|_| 1_000_000).chain(0..=999) {
             timer.observe(Duration::from_millis(ms));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::{Registry, reload};
 
-/// The process-wide control. It is global because the subscriber is global.
+/// The process's only `Verbosity`. It is global because the `tracing` subscriber whose filter it changes is global.
 static CONTROL: OnceLock<Verbosity> = OnceLock::new();
 
 /// Controls the log verbosity with Mesos' numeric levels. Level 0 is the configuration at startup.
@@ -34,7 +34,7 @@ struct State {
 }
 
 impl Verbosity {
-    /// Installs the process-wide control.
+    /// Creates the process's global `Verbosity`. `original` holds the log filter directives at startup.
     pub(crate) fn install(filter: reload::Handle<EnvFilter, Registry>, original: String) {
         let state = Arc::default();
         CONTROL.set(Verbosity { filter, original: original.into(), state }).ok();
@@ -64,9 +64,9 @@ impl Verbosity {
         });
     }
 
-    /// Sets the log level, and returns the sequence number of the latest level change. A timer that resets the level
-    /// passes the sequence number of the change that it undoes in `follows`. The reset is skipped if the level was set
-    /// again since that change.
+    /// Sets the log level, and returns the sequence number of the latest level change. `follows` is `None` for a new
+    /// request. When a request expires, its timer calls this function with the request's sequence number in `follows`,
+    /// to reset the level. That reset is skipped if a newer request has set the level since.
     fn apply(&self, level: u32, follows: Option<u64>) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if follows.is_some_and(|order| order != state.order) {

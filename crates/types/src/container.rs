@@ -173,7 +173,7 @@ impl ContainerRequest {
         Ok(request)
     }
 
-    /// Returns whether root in the container is an unprivileged user of the host.
+    /// Returns whether the container gets a user namespace, which maps its root to an unprivileged user of the host.
     pub fn has_user_namespace(&self) -> bool {
         self.image.is_some() && !self.privileged
     }
@@ -182,7 +182,8 @@ impl ContainerRequest {
     /// host or other tenants whichever user it runs as.
     pub fn is_root_equivalent(&self) -> bool {
         let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
-        // CPU limits do not apply to a process with a real-time priority.
+        // A nonzero `RLIMIT_RTPRIO` allows a real-time priority. CPU limits do not apply to real-time processes, so the
+        // container could starve other tasks.
         let is_real_time = |limit: &Rlimit| limit.kind == RlimitType::RlmtRtprio && limit.hard > 0;
         self.privileged
             || self.rlimits.iter().any(is_real_time)

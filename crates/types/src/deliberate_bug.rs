@@ -14,7 +14,8 @@ pub enum Bug {
     AllocatorKeepsFilters,
     /// Allocator: offers reserved resources to every role.
     AllocatorIgnoresReservations,
-    /// Master: sends a launch before its placement is committed.
+    /// Master: sends a task to its agent before the replicated log has committed the record that the task is on that
+    /// agent.
     MasterLaunchesEarly,
     /// Master: acknowledges a terminal update to the agent while the master's persistent record still places the task
     /// on that agent.
@@ -40,7 +41,7 @@ pub enum Bug {
     AgentLaunchesUnwritten,
     /// Agent: deletes a volume's data before checkpointing its destruction.
     AgentRemovesEarly,
-    /// Agent: trusts checkpoints from before a reboot.
+    /// Agent: does not notice that the host rebooted, and recovers as if only the agent process had restarted.
     AgentIgnoresReboots,
     /// Updates: sends the newest update of a stream first.
     UpdatesOutOfOrder,

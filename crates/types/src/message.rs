@@ -349,7 +349,8 @@ fn read_reservations(message: &v1::Resource) -> Result<Reservations, ResourceFau
         stack.push(read_level(at + 1, info, stack.last())?);
     }
     let stack = Reservations::from(stack);
-    // Some clients set both formats. Accept that if they agree.
+    // Some clients set both the `reservations` list and the older `role` and `reservation` fields. Accept that if both
+    // describe the same reservation.
     let says_old =
         message.role.is_some() && old_role != UNRESERVED_ROLE || message.reservation.is_some();
     if says_old {

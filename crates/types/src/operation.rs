@@ -88,10 +88,10 @@ impl Conversion {
 }
 
 impl ResourceOperation {
-    /// Converts and validates an operation. Resources may be in either reservation format.
+    /// Converts and validates an operation. Resources may use the `reservations` list or the older `role` field.
     ///
     /// # Errors
-    /// The first violated rule. Launches are rejected, because they do not convert resources.
+    /// The first violated rule. `LAUNCH` and `LAUNCH_GROUP` are errors too, because they do not convert resources.
     pub fn from_proto(operation: &v1::offer::Operation) -> Result<Self, OperationFault> {
         read::read(operation)
     }
@@ -173,8 +173,8 @@ impl ResourceOperation {
         }
     }
 
-    /// Returns the operation with the creator and mount settings that its volumes have in `total`, the agent's
-    /// resources. Comparisons ignore these fields, so a request can name an existing volume with any values in them.
+    /// Returns the operation with each existing volume's creator and mount settings copied from `total`, the agent's
+    /// resources. The request's own values cannot be trusted: a volume matches regardless of these fields.
     pub fn with_volumes_of(&self, total: &Resources) -> ResourceOperation {
         if !matches!(self, Self::Destroy { .. } | Self::Grow { .. } | Self::Shrink { .. }) {
             return self.clone();

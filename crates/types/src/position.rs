@@ -12,7 +12,7 @@ impl Position {
     /// The position of a message that does not depend on any `Persist` effect.
     pub const NONE: Position = Position(0);
 
-    /// Returns the position of the next `Persist` effect.
+    /// Returns the sequence number of the next `Persist` effect (request to write to disk).
     pub fn next(self) -> Position {
         Position(self.0 + 1)
     }

@@ -192,7 +192,8 @@ impl Resources {
         }
     }
 
-    /// Applies `change` to each resource and merges resources that become fungible.
+    /// Returns a copy with `change` applied to each resource. Resources that then differ only in amount are merged,
+    /// unless they are indivisible or shared.
     pub fn map(&self, mut change: impl FnMut(&mut Resource)) -> Resources {
         let mut changed = Resources(Some(Arc::new(Vec::with_capacity(self.list().len()))));
         for entry in self.list() {

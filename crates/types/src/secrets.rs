@@ -1,5 +1,6 @@
 //! Redaction of inline secrets. Only the task receives their values. In persisted or displayed messages a secret is
-//! *withheld*: it has type VALUE but no value. Frameworks may not send a secret of type VALUE without a value.
+//! *withheld*: it has type VALUE but no value. This form always means that Mezzo removed the value, because frameworks
+//! may not send it.
 
 use mezzo_proto::v1;
 

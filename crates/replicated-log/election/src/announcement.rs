@@ -31,7 +31,8 @@ impl NodeName {
         if digits.len() != DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        // ZooKeeper's sequence numbers have 31 bits, so a number that overflows did not come from ZooKeeper.
+        // Ignore the znode if its number overflows `u32`. ZooKeeper's sequence numbers have 31 bits, so ZooKeeper did
+        // not assign that number.
         let sequence = digits.parse().ok()?;
         Some(NodeName { sequence, name: name.to_owned() })
     }

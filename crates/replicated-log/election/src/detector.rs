@@ -26,8 +26,9 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 #[cfg(feature = "zookeeper")]
 const FIRST_LOOK: Duration = Duration::from_secs(10);
 
-/// Time for which ZooKeeper must name a different leader before a connected client switches to that leader. The delay
-/// lets a live leader recreate its lost znode. If the leader is dead, the client's connection breaks anyway.
+/// Time for which ZooKeeper must name a different leader before a connected client switches to that leader. The old
+/// leader may be healthy and have lost only its znode, and the delay lets it recreate the znode. The delay does not
+/// slow down a real failover, because the client's connection to a dead leader breaks.
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Settings for finding masters.
@@ -35,7 +36,8 @@ const SETTLE: Duration = Duration::from_secs(1);
 pub struct DetectorSettings {
     /// The port for addresses without a port.
     pub default_port: u16,
-    /// Timeout of the ZooKeeper session. Clients own no znodes, so this affects only ZooKeeper's bookkeeping.
+    /// Timeout of the ZooKeeper session. A client only watches znodes and creates none, so the expiry of its session
+    /// does not affect the leader election.
     pub session_timeout: Duration,
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
@@ -142,9 +144,11 @@ impl Detector {
         std::future::pending().await
     }
 
-    /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns that leader. Ignores
-    /// `doubted`, a master that denied being the leader: ZooKeeper may name that master because its data is stale, or
-    /// because the real leader cannot reach ZooKeeper. Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns that leader.
+    /// Cancel-safe.
+    ///
+    /// Never returns `doubted`, a master that has told this client that it is not the leader. ZooKeeper may still name
+    /// that master if ZooKeeper's data is stale, or if the real leader cannot reach ZooKeeper.
     pub async fn moved(&self, current: Option<&Address>, doubted: Option<&Address>) -> Address {
         loop {
             let leader = self.leader_other_than(current).await;
@@ -153,8 +157,8 @@ impl Detector {
                 continue;
             }
             tokio::time::sleep(SETTLE).await;
-            // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout reads the current state
-            // without waiting, so leader changes during the sleep are ignored.
+            // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout polls once, so this checks
+            // only the current leader and does not wait for another change.
             let still = self.leader_other_than(current);
             if let Ok(now) = tokio::time::timeout(Duration::ZERO, still).await
                 && now == leader
@@ -254,8 +258,8 @@ impl Inner {
 pub struct LeaderSearch {
     detector: Detector,
     search: Search,
-    /// The most likely leader when the candidates were last fetched. If ZooKeeper names a different leader, the current
-    /// backoff ends early.
+    /// The first address in the last fetched list of candidate masters, which was the most likely leader at that time.
+    /// If ZooKeeper names a different leader, the client stops its backoff wait and retries.
     first: Option<Address>,
     /// The master that the client most recently tried to connect to.
     current: Option<Address>,
@@ -265,12 +269,12 @@ pub struct LeaderSearch {
 }
 
 impl LeaderSearch {
-    /// Returns the next master to try. After all candidates were tried, waits for a backoff delay before it starts
+    /// Returns the next master to try. Once every candidate master has been tried, waits for a backoff delay and starts
     /// over. The wait ends early if ZooKeeper names a new leader. Cancel-safe: cancelling only changes the length of
     /// that wait.
     ///
     /// # Errors
-    /// The candidates are unknown. Call again to retry with backoff.
+    /// The masters' addresses could not be looked up. Call again to retry with backoff.
     pub async fn next(&mut self) -> Result<Address, DetectError> {
         loop {
             match self.search.step() {
@@ -308,8 +312,9 @@ impl LeaderSearch {
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));
     }
 
-    /// Records that the leader disconnected or stepped down. The backoff is skipped only if the connection was
-    /// healthy (`was_good`); otherwise a server that accepts and drops clients would cause a busy loop.
+    /// Records that the leader disconnected or stepped down. If the connection had been healthy (`was_good`), the next
+    /// attempt starts at once. Otherwise the backoff applies, so that a server that accepts clients and drops them
+    /// immediately cannot cause a busy loop.
     pub fn lost(&mut self, was_good: bool) {
         self.search.lost(was_good);
     }
@@ -402,7 +407,8 @@ mod tests {
     #[cfg(feature = "zookeeper")]
     #[tokio::test]
     async fn error_names_unreachable_ensemble() {
-        // Bind without listening, so that no other process can take the port.
+        // Simulate an unreachable ZooKeeper server with a socket that is bound but does not listen. Connections are
+        // refused, and no other process can take the port.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");

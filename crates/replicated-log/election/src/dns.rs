@@ -12,7 +12,8 @@ use tokio::sync::OnceCell;
 use crate::address::Address;
 use crate::error::DetectError;
 
-/// Maximum number of records used; more than any cluster has masters.
+/// Maximum number of SRV records that are used; further records are ignored. Each record names one master, and no
+/// cluster has this many masters.
 const MAX_TARGETS: usize = 64;
 
 /// Queries the system's name servers or the configured ones. Results are cached for their TTL.
@@ -48,7 +49,8 @@ impl Resolver {
         records.sort_by_key(|srv| (srv.priority, std::cmp::Reverse(srv.weight)));
         let targets = Vec::from_iter(records.into_iter().take(MAX_TARGETS).filter_map(|srv| {
             let host = srv.target.to_utf8();
-            // A target of "." says that there is no such service.
+            // Remove the trailing dot. The target "." means "no such service" (RFC 2782): it becomes an empty host
+            // name, which fails to parse and is skipped.
             let host = host.strip_suffix('.').unwrap_or(&host);
             Address::parse(&format!("{host}:{}", srv.port), srv.port).ok()
         }));

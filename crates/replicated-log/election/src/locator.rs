@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::address::{Address, BadAddress};
 use crate::zookeeper_url::{BadZooKeeperUrl, ZooKeeperUrl};
 
-/// Maximum length of an address list; more than any cluster has masters.
+/// Maximum number of addresses in a list of masters. No cluster has this many masters.
 const MAX_ADDRESSES: usize = 64;
 
 /// A source of master addresses.
@@ -18,7 +18,7 @@ pub enum Locator {
     File(PathBuf),
     /// `srv://name`: the targets of the name's SRV records.
     Srv(String),
-    /// `zk://…/path`: the masters that announced themselves there.
+    /// `zk://…/path`: the masters that have a znode under this path in ZooKeeper.
     ZooKeeper(ZooKeeperUrl),
 }
 

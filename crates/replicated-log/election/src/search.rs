@@ -1,8 +1,9 @@
-//! Chooses the next master to try, without I/O.
+//! Chooses the next master that a client tries in its search for the leader, without I/O.
 //!
-//! A *round* tries each candidate once, and follows redirects (hints) first. A failed round is followed by a backoff
-//! that starts at a few milliseconds. After a disconnect or news of a new leader, a round starts immediately. That
-//! causes no busy loop during an election, because masters delay their response until a leader is elected.
+//! A *round* tries each candidate master once. If a master replies with a redirect (a *hint*), the target is tried
+//! next. A round that finds no leader is followed by a backoff that starts at a few milliseconds. There is no backoff
+//! after the client loses its connection or learns of a new leader. Clients still do not busy-loop during an election,
+//! because masters delay their response until a leader is elected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub struct Search {
 }
 
 impl Search {
-    /// Creates a search. `seed` determines the jitter.
+    /// Creates a search. `pauses` configures the backoff between rounds, and `seed` seeds the backoff's random jitter.
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
         Search {
             backoff: Backoff::new(pauses, seed),
@@ -57,8 +58,9 @@ impl Search {
         }
     }
 
-    /// Returns the next action. Report the result of [`Next::Try`] with [`established`](Self::established) or
-    /// [`refused`](Self::refused); an unresponsive candidate needs no report.
+    /// Returns the next action. After [`Next::Try`], call [`established`](Self::established) if that master accepted
+    /// the client, or [`refused`](Self::refused) if it is not the leader. If the master did not respond, just call
+    /// `step` again.
     pub fn step(&mut self) -> Next {
         let next = match self.hint.take() {
             Some(hint) => Some(hint),

@@ -1,11 +1,13 @@
 //! Decides how a master maintains its znode, without I/O.
 //!
-//! The logic is level-triggered: it compares the existing znodes with the desired state and returns one step.
-//! It runs again after every step and every change, so a step that is lost with a connection does no harm.
+//! The logic is level-triggered: it compares the existing znodes with the desired state and returns one step, such as
+//! creating or deleting a znode. It runs again after every step and every change. A step that fails because the
+//! ZooKeeper connection broke is therefore simply repeated.
 //!
-//! A leader deletes the znodes ahead of its own. These belong to a dead leader whose session has not expired,
-//! or to live followers, which then recreate theirs at the end. If two masters both believe they are the
-//! leader, their deletions are rate-limited until raft deposes one of them.
+//! Clients take the znode with the lowest sequence number for the leader, so a leader deletes all znodes with a lower
+//! number than its own. Those znodes belong to a dead leader whose session has not expired, or to live followers, which
+//! then create new znodes with higher numbers. If two masters both believe they are the leader, their deletions are
+//! rate-limited until raft deposes one of them.
 
 use std::time::Duration;
 

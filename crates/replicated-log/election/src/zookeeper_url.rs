@@ -9,7 +9,7 @@ use crate::address::Address;
 /// ZooKeeper's default client port.
 const CLIENT_PORT: u16 = 2181;
 
-/// Maximum number of servers; more than any ensemble has.
+/// Maximum number of ZooKeeper servers in a URL. No real ZooKeeper ensemble has this many servers.
 const MAX_SERVERS: usize = 32;
 
 /// Maximum number of bytes read from a file with a URL.
@@ -30,7 +30,8 @@ struct Credentials {
     password: String,
 }
 
-/// Reason why a URL is invalid. Completes the message "… is not of the form zk://…: {reason}".
+/// Reason why a ZooKeeper URL is invalid, for example "zk:// is missing". It is printed after a general error message
+/// that shows the expected format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadZooKeeperUrl(pub &'static str);
@@ -78,7 +79,7 @@ impl ZooKeeperUrl {
     /// A part is missing or invalid. The error omits the text, which may contain a password.
     pub fn parse(text: &str) -> Result<Self, BadZooKeeperUrl> {
         let rest = text.trim().strip_prefix("zk://").ok_or(BadZooKeeperUrl("zk:// is missing"))?;
-        // A password may have any character; host names and paths have no @.
+        // Split at the last `@`, because a password may contain `@` but host names and paths do not.
         let (credentials, rest) = match rest.rsplit_once('@') {
             None => (None, rest),
             Some((pair, rest)) => {
@@ -158,7 +159,7 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     }
 }
 
-/// Hides the password.
+/// Formats the URL with `***` in place of the password.
 impl fmt::Display for ZooKeeperUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user().map(|user| format!("{user}:***@")).unwrap_or_default();
@@ -166,7 +167,7 @@ impl fmt::Display for ZooKeeperUrl {
     }
 }
 
-/// Hides the password.
+/// Formats the URL with `***` in place of the password.
 impl fmt::Debug for ZooKeeperUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ZooKeeperUrl({self})")

@@ -22,8 +22,9 @@ use crate::transport::Inbox;
 /// Number of messages buffered for the connection.
 const SENDING: usize = 16;
 
-/// Initial and maximum reconnect delay; it doubles each time. The first retry is quick, because a dying process
-/// may briefly still accept connections.
+/// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial delay is short in
+/// order to detect a dead peer early: only a refused connection shows that the peer's process is gone, and a dying
+/// process may still accept the first attempt.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LAST: Duration = Duration::from_millis(128);
 /// Reconnect delay after a rejected handshake.
@@ -205,7 +206,8 @@ impl Dialler {
                     self.taken(&message);
                     next = Some(Message { part: Some(message::Part::Raft(Bytes::from(message))) });
                 }
-                // Cancel-safe: the message stays in `next` until there is capacity.
+                // Wait for space in the outgoing stream's buffer. Cancel-safe: the message stays in `next` until that
+                // space is reserved.
                 place = sending.reserve(), if next.is_some() => match (place, next.take()) {
                     (Ok(place), Some(next)) => place.send(next),
                     _ => return Ended::Broken,

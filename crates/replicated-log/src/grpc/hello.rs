@@ -106,7 +106,8 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses an optional field of `N` bytes. The error is the actual length.
+/// Converts an optional handshake field to an array of `N` bytes. Returns `None` if the field is empty, and the field's
+/// length as the error if the length is wrong.
 fn known<const N: usize>(bytes: &Bytes) -> Result<Option<[u8; N]>, usize> {
     match <[u8; N]>::try_from(&bytes[..]) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -157,8 +158,8 @@ mod tests {
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
         assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different lists"));
-        // Once both nodes have the same group id, the hashes of their initial member lists are no longer compared. The
-        // hashes may differ, for example after an address change.
+        // Once both nodes have the same group id, the hashes of their initial members are no longer compared. A hash
+        // can include the members' addresses, so the hashes may differ after an address change.
         assert_eq!(refusal(&hello(&[7; 16], &[1; 32]), Some(7), Some(2)), "");
     }
 }

@@ -13,7 +13,8 @@ use tokio::sync::watch;
 
 use super::proto::Hello;
 
-/// Maximum number of tracked nodes, far more than a group has. Needed because callers can claim any id.
+/// Maximum number of tracked node ids; far more than a group has members. The limit bounds memory use, because a gRPC
+/// client can claim any node id in its handshake.
 const NODES_MAX: usize = 64;
 
 /// Tracks, for each node id, the process that is currently accepted as that node.
@@ -120,8 +121,8 @@ mod tests {
         drop(copy);
         let refused = incarnations.admit(&hello(2, 2)).expect_err("a copy");
         assert!(refused.contains("two processes run as node 2"), "{refused}");
-        // The duplicate of node 2 does not affect node 3. The duplicate is accepted once the original process has
-        // disconnected.
+        // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once the original
+        // process of node 2 has disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node");
         drop(first);
         incarnations.admit(&hello(2, 2)).expect("the only one");
@@ -132,7 +133,8 @@ mod tests {
         let incarnations = Incarnations::default();
         let mut open = Vec::new();
         for life in 1..9 {
-            // Keep each permit: when a node restarts, the streams of its earlier processes may still be open.
+            // Keep the permits alive, to simulate restarts in which the streams of the node's earlier processes are
+            // still open.
             open.push(incarnations.admit(&hello(2, life)).expect("the newest"));
         }
     }

@@ -55,7 +55,7 @@ struct Shared {
 /// A connection attempt in progress.
 pub type Connecting = Pin<Box<dyn Future<Output = Result<Channel, Error>> + Send>>;
 
-/// Connects to an endpoint.
+/// A function that opens a gRPC channel to the given endpoint.
 type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
 
 /// Connects to one node.
@@ -160,7 +160,8 @@ impl Transport for Peers {
         let (told, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
         let sending = self.shared.runtime.spawn(async move {
-            // Ignore the error: the sink that waits for the outcome may have been dropped.
+            // Ignore the error: it only means that the `Sink` returned below was dropped and no longer needs the
+            // transfer's outcome.
             let _ = told.send(send_state(connecting, &inbox, to, receiver).await);
         });
         // Abort the previous snapshot transfer to this peer. Within a term raft requests one transfer at a time, so a
@@ -191,9 +192,10 @@ async fn send_state(
         }
     };
     tokio::select! {
-        // Cancel-safe: the future that does not complete is dropped and never resumed.
+        // Cancel-safe: this `select!` is not in a loop, and cancelling `sending` just aborts the transfer.
         sent = sending => sent,
-        // Abort on shutdown, because the log waits for its snapshot threads.
+        // Abort the transfer when the log stops. The log's shutdown joins the thread that feeds this transfer, so a
+        // stalled transfer would block the shutdown.
         () = inbox.ended() => Err(StateError::Ended),
     }
 }

@@ -26,7 +26,8 @@ pub fn service(inbox: Inbox) -> ReplicatedLogServer<impl ReplicatedLog> {
 /// Timeout between two snapshot frames.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Capacity of the response channel. Fits a hello, a second hello once the group id is known, and a final error.
+/// Capacity of the channel for the responses on one stream. A stream has at most three responses: this node's `Hello`,
+/// a second `Hello` once this node learns its group id, and a final error.
 const ANSWERS: usize = 4;
 
 /// Error text for a process whose log has stopped.
@@ -105,8 +106,8 @@ async fn listen(
             }
             // The log has stopped. Cancel-safe: the same pinned future is polled in each iteration.
             () = &mut ended => return Ok(()),
-            // Another process has connected with the same node id, so close this stream. If this stream's process is
-            // still alive, it will reconnect. Cancel-safe.
+            // Another process has connected with the same node id as this stream's sender, so close this stream. If the
+            // sender is still alive, it reconnects, which reveals that two processes share the id. Cancel-safe.
             () = permit.replaced() => return Ok(()),
         };
         match next {
@@ -149,7 +150,8 @@ impl ReplicatedLog for Service {
         let (answers, receiver) = mpsc::channel(ANSWERS);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            // When this task ends, the response stream closes, which notifies the caller.
+            // When this task ends, it drops `answers`. That closes the response stream, which tells the calling node
+            // that this node has stopped reading its messages.
             let listening = listen(&inbox, said, welcome, permit, incoming, &answers);
             if let Err(status) = listening.await {
                 let _ = answers.try_send(Err(status));
@@ -226,8 +228,8 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// A test fixture: an initial member of a new group that cannot reach its peers, with its gRPC service on loopback,
-    /// and a client of that service.
+    /// A test fixture: one running node, its gRPC service on loopback, and a client of that service. The node is an
+    /// initial member of a new group, and cannot reach the other members.
     struct Stage {
         _dir: TempDir,
         log: Log,
@@ -300,8 +302,8 @@ mod tests {
         assert!(refused.message().contains("another cluster's data"), "{refused}");
     }
 
-    /// A node stores the ids of the members that it has seen, so it rejects a member without a log even after a
-    /// restart.
+    /// A peer that once sent the group id, and later connects without it, has lost its log and must be rejected. The
+    /// receiving node records known members in its store, so that this check also works after it restarts.
     #[tokio::test]
     async fn a_node_that_has_lost_its_log_is_refused() {
         let mut stage = Stage::new().await;

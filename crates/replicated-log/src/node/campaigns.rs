@@ -6,13 +6,16 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// Divisor of the election timeout. If the leader is lost and another node has already asked for this node's vote, this
-/// node delays its own campaign by `election timeout / PATIENCE`, so that the other node can win first.
+/// Sets how long this node postpones its own campaign after the leader is lost, if another node has already asked for
+/// its vote. The delay is the election timeout divided by this number. It lets the other node win first.
 const PATIENCE: usize = 50;
 
 impl Node {
-    /// Starts an election, unless this node is the leader or not a voter. A sole voter wins immediately; its
-    /// new term is synced before any response. Call [`Node::drive`] first.
+    /// Starts an election, unless this node is the leader or not a voter. If this node is the only voter, it wins
+    /// immediately, but it acts as the leader only after its new term is synced to disk.
+    ///
+    /// Call [`Node::drive`] first to deliver all committed entries, because raft loads the undelivered entries into
+    /// memory when it starts an election.
     pub fn campaign(&mut self) -> Result<(), LogError> {
         self.settle_writes()?;
         if self.raw.raft.promotable() {
@@ -23,17 +26,17 @@ impl Node {
     }
 
     /// Forgets a leader whose process is gone, and campaigns after `ticks` ticks (at least one) unless a leader
-    /// appears. The caller staggers `ticks` to avoid split votes.
+    /// appears. The caller passes a different `ticks` on each node, to avoid split votes.
     ///
-    /// With pre-vote and check-quorum, a node ignores vote requests for an election timeout after hearing from
-    /// a leader. Raft 0.7 enforces this lease only while `leader_id` is set, so every node that notices the
-    /// failure clears it.
+    /// With pre-vote and check-quorum, a node ignores vote requests for an election timeout after hearing from a
+    /// leader. This period is called the lease, and it would delay the new election. Raft 0.7 enforces the lease only
+    /// while `leader_id` is set, so this function clears `leader_id`.
     ///
-    /// This is safe. The lease only stops an isolated node from disrupting a healthy leader; reads use a
-    /// quorum, not the lease. Raft's safety depends on voting once per term and only for up-to-date logs, and
-    /// this function leaves term, vote and log unchanged. No other node can win the old leader's term, because
-    /// a majority has already voted. If the leader is still alive, its next message makes this node follow it
-    /// again, and a failed pre-vote changes no term.
+    /// Ending the lease early is safe. The lease only stops an isolated node from disrupting a healthy leader; reads
+    /// use a quorum, not the lease. Raft's safety depends on voting once per term and only for up-to-date logs, and
+    /// this function leaves term, vote and log unchanged. No other node can win the old leader's term, because a
+    /// majority has already voted. If the leader is still alive, its next message makes this node follow it again, and
+    /// a failed pre-vote changes no term.
     ///
     /// If another node noticed the failure first and this node ignored its pre-vote request, this node processes that
     /// request now and delays its own campaign. The next [`Node::drive`] sends the response.
@@ -124,9 +127,9 @@ impl Node {
         if raft.promotable() {
             return Some(self.election.due_ticks(raft.election_elapsed));
         }
-        // A learner never campaigns, but it may have been promoted to a voter without knowing it, and then its vote is
-        // needed. Raft ignores vote requests for one election timeout after the leader's last message (the lease). A
-        // learner therefore needs ticks until that time has passed.
+        // A learner never campaigns, but it still needs ticks until the leader's lease expires. The lease lasts one
+        // election timeout from the leader's last message, and raft ignores vote requests during that time. The learner
+        // must be able to vote afterwards, because it may have been promoted to a voter without knowing it.
         let lease = raft.election_timeout().saturating_sub(raft.election_elapsed);
         (self.leader().is_some() && lease > 0).then_some(lease)
     }

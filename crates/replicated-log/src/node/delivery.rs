@@ -53,8 +53,8 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // If the proposal's token was not consumed above, this node had proposed the entry as a membership change.
-            // Raft replaced that change with an empty entry, because another change was pending.
+            // A token that is still unused here belongs to a membership change that this node proposed. Raft replaced
+            // that change with an empty entry because another change was pending, so report the change as dropped.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
@@ -70,8 +70,8 @@ impl Node {
             return;
         }
         let group = self.config.group_if_founded;
-        // The proposal fails during a leadership transfer. Record the term only on success, so that a later call
-        // proposes the group id again.
+        // Raft rejects proposals during a leadership transfer. Set `founding`, which marks the group id as proposed in
+        // this term, only on success, so that a later call tries again.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

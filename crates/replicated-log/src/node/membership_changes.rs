@@ -15,7 +15,8 @@ use crate::event::{DropReason, LogEvent};
 use crate::fault::step;
 use crate::membership::{MembershipChange, is_member, sorted};
 
-/// Maximum lag, in entries, of a learner that counts as caught up. Less than a second on a busy log.
+/// A learner counts as caught up if it is at most this many entries behind the leader. A busy log appends this many
+/// entries in less than a second.
 const CAUGHT_UP_ENTRIES: u64 = 1000;
 
 impl Node {
@@ -36,8 +37,9 @@ impl Node {
         if let Some(reason) = self.refusal() {
             return Some(reason);
         }
-        // While another change is pending, raft would replace this change with an empty entry. Raft also reports a
-        // pending change on a new leader until the entries of earlier terms are applied.
+        // Reject the change while another change is pending, because raft would silently replace it with an empty
+        // entry. On a new leader, `has_pending_conf` is also true until the entries of earlier terms are applied,
+        // because those entries might contain a change.
         if self.raw.raft.has_pending_conf() {
             return Some(DropReason::ChangeUnderWay);
         }

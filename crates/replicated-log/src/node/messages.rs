@@ -32,8 +32,8 @@ impl Node {
             return Err(MessageError::Misattributed { from, sender });
         }
         let unexpected = |what| MessageError::Unexpected { kind: message.msg_type, from, what };
-        // Raft treats messages without a term as local. Proposals, reads and leadership transfers come only
-        // from the application on this node, and snapshots only through `restore`.
+        // Reject term 0, because raft would treat the message as a local request from this node and skip its term
+        // checks. Local requests (proposals, reads and leadership transfers) must never come from the network.
         if message.term == 0 {
             return Err(unexpected("its term is 0, but terms start at 1"));
         }
@@ -41,8 +41,9 @@ impl Node {
             return Err(unexpected("its sender id is 0 or the id of this node"));
         }
         match MessageType::from_i32(message.msg_type) {
-            // A joining node does not know the group's members yet, and needs a snapshot before it can accept entries.
-            // An append from an earlier term does not match here: it goes to raft, which replies with the current term.
+            // A joining node does not know the group's members yet, so it asks for a snapshot instead of accepting
+            // entries. If the append comes from a deposed leader (an earlier term), pass it to raft instead, which
+            // replies with the current term.
             Some(MessageType::MsgAppend)
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
@@ -75,14 +76,15 @@ impl Node {
         self.stepped(from);
         match stepped {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
-            // Treat the message as handled: raft's other errors need no action.
+            // Ignore all other errors from raft: they need no action, so the message counts as handled.
             _ => Ok(()),
         }
     }
 
     pub(super) fn stepped(&mut self, from: u64) {
         self.election.note_term(self.raw.raft.term);
-        // In raft 0.7, late rejections can move `next_idx` below the follower's matched index (raft-rs#555).
+        // Work around a bug in raft 0.7 (raft-rs#555): a delayed rejection of an append can move `next_idx`, the next
+        // entry to send, back to entries that the follower has already acknowledged (`matched`).
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(from) {
             progress.next_idx = progress.next_idx.max(progress.matched + 1);
             let matched = progress.matched;
@@ -113,11 +115,13 @@ impl Node {
     }
 }
 
-/// Maximum number of terms that a message may be ahead. Raft does not check for overflow, and terms never decrease.
+/// Maximum amount by which a message's term may exceed this node's term. A node adopts any higher term permanently, so
+/// without this limit one bad message could push the term close to `u64::MAX`, where raft's next increment would
+/// overflow.
 const TERMS_AHEAD: u64 = 1 << 32;
 
-/// Returns the reason why a message would panic raft 0.7 or corrupt its state, if any. Members send such
-/// messages only if the sender or the receiver has lost its log.
+/// Checks whether `message` would make raft 0.7 panic or would corrupt its state, and returns the reason if so. A real
+/// member sends such a message only if that member or this node has lost its log.
 fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
     let last = raft.raft_log.last_index();
     if message.term > raft.term.saturating_add(TERMS_AHEAD) {

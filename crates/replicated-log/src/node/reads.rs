@@ -38,8 +38,11 @@ impl Reads {
         true
     }
 
-    /// Starts a read index request for the waiting reads, if any, and returns its context. A read must not join
-    /// an earlier request, or it could miss entries committed since.
+    /// Groups the waiting reads into a new read index request. Returns the request's sequence number as bytes, to be
+    /// passed to raft as the request's context, or `None` if no reads are waiting.
+    ///
+    /// A read is never added to a request that has already started, because that request's index could miss entries
+    /// that were committed before the read arrived.
     pub fn ask(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
             return None;
@@ -107,7 +110,8 @@ impl Node {
     }
 
     pub(super) fn ask_reads(&mut self) {
-        // Raft drops read index requests until the leader has committed in its term.
+        // Hold the reads back until this leader has committed an entry of its own term (`leading` is set), because raft
+        // silently drops read index requests before that.
         if self.leading == Some(self.raw.raft.term)
             && self.reads_term == self.raw.raft.term
             && self.is_leader()

@@ -13,8 +13,9 @@ const RETAIN_FOR_TRANSFERS: u64 = 4;
 const RETAIN_ALONE: u64 = 256 << 10;
 
 impl Node {
-    /// Records the application's stored applied index, and compacts the log if it exceeds the configured size. A
-    /// single-node group drops all applied entries; a larger group keeps the newer half for lagging followers.
+    /// Records that the application has stored the effects of all entries up to `index`, and compacts the log if it
+    /// exceeds `retain_bytes`. A single-node group drops all applied entries. A larger group keeps the newest entries,
+    /// about half of `retain_bytes`, so that lagging followers can catch up without a snapshot.
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));
         let storage = self.raw.store();

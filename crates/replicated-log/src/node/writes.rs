@@ -25,7 +25,8 @@ impl Node {
         !self.writes.is_empty()
     }
 
-    /// Returns whether [`Node::finish_write`] must be called before the next proposal.
+    /// Returns whether the limit of unsynced writes is reached. If so, call [`Node::finish_write`] before the next
+    /// proposal.
     pub fn is_far_ahead(&self) -> bool {
         self.writes.len() >= AHEAD
     }

@@ -25,7 +25,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     let mut listener = |of_here: bool, id: u64| {
         if of_here { &mut here } else { &mut there }.remove(&id).expect("bound")
     };
-    // Node 1 of one group and node 2 of the other know only each other's address.
+    // Misconfigure node 1 of group "here" and node 2 of group "there": each takes the other for its partner.
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
     let first_here = start(1, &dirs[0], &mixed, "here", listener(true, 1));
     let second_there = start(2, &dirs[1], &mixed, "there", listener(false, 2));

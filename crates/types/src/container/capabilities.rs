@@ -24,8 +24,8 @@ pub struct CapabilityRequest {
 impl CapabilityRequest {
     /// Returns the bounding set of the container, given the agent's `default` set.
     ///
-    /// As in Mesos, a request without a bounding set uses its effective set as the bounding set. As in Docker, a
-    /// capability that is both dropped and added by name is kept.
+    /// As in Mesos, a request without a bounding set uses its effective set as the bounding set. As in Docker,
+    /// `cap-add` wins if a capability is also in `cap-drop`, except that `cap-drop` wins over `cap-add=ALL`.
     pub fn bounding_set(&self, default: u64) -> u64 {
         let base = self.bounding.or(self.effective).unwrap_or(default);
         match self.added {

@@ -8,7 +8,7 @@ use crate::validate_container_path;
 
 /// Maximum number of volumes of a container. Each volume is an open file while the container starts.
 const VOLUMES_MAX: usize = 128;
-/// Maximum number of volumes that are images. Each of them is pulled and mounted.
+/// Maximum number of image volumes per container. The limit is low, because each image must be pulled and mounted.
 const IMAGE_VOLUMES_MAX: usize = 16;
 /// Maximum length of a path, as in the kernel.
 const PATH_BYTES_MAX: usize = 4095;
@@ -35,11 +35,12 @@ pub enum VolumeSource {
     Named(String),
     /// The absolute path of a device node of the host.
     Device(String),
-    /// An image. Changes are private, and are lost when the container ends.
+    /// The file system of an image. Writes to it are visible only in this container, and are lost when the container
+    /// ends.
     Image(ImageRequest),
     /// An empty file system in memory. Without a size, only the container's memory limit applies.
     Tmpfs { bytes: Option<u64> },
-    /// A file in memory.
+    /// An in-memory file that contains the secret's value.
     Secret(v1::Secret),
 }
 
@@ -172,8 +173,8 @@ impl ContainerRequest {
         Err(ContainerError::with_value("the volume at", &volume.target, rule))
     }
 
-    /// Refuses absolute container paths in a container without an image. Such a mount would hide files of the host
-    /// that privileged programs trust.
+    /// Refuses a volume with an absolute mount path in a container without an image. Such a container sees the host's
+    /// file system, so the volume could replace files that privileged programs trust, such as `/etc/passwd`.
     pub(super) fn check_volume_paths(&self) -> Result<(), ContainerError> {
         let absolute = self.volumes.iter().find(|volume| volume.target.starts_with('/'));
         match absolute.filter(|_| self.image.is_none()) {

@@ -66,8 +66,8 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
     let source = list("reserve.source", &body.source)?;
     alike("reserve.source", &source)?;
     alike(field, &resources)?;
-    // Static reservations come from the agent's configuration. An agent cannot restart with a checkpointed static
-    // reservation that its configuration lacks.
+    // Refuse to change a static reservation, because only the agent's configuration may define it. The agent would
+    // checkpoint the changed reservation, and then fail to restart because its configuration differs.
     if static_reservation(&source) != static_reservation(&resources) {
         return Err(Fault::ChangesStaticReservation);
     }
@@ -172,7 +172,8 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
         if mount.host_path.is_some() {
             return Err(Fault::HostPath { field, resource: resource() });
         }
-        // These fields have no effect here, and a secret in them would be stored and shown with the resource.
+        // Refuse `source` and `image`. They have no effect on a persistent volume, and a secret in them would be stored
+        // and displayed as part of the resource.
         if mount.source.is_some() || mount.image.is_some() {
             return Err(Fault::MountSource { field, resource: resource() });
         }
@@ -194,8 +195,8 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
     Ok(volumes)
 }
 
-/// Maximum number of components in a volume's path. The agent creates a directory for each component, while other
-/// launches wait.
+/// Maximum number of components in a volume's path. The agent creates a directory for each component, so a very deep
+/// path would delay the launches of other tasks.
 const PATH_COMPONENTS_MAX: usize = 32;
 
 /// Checks that a volume's path is relative and stays inside the sandbox. The error is a phrase that

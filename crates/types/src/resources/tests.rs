@@ -301,7 +301,8 @@ proptest! {
     #[test]
     fn lists_round_trip_through_protobuf(a in some_resources(0..20)) {
         prop_assert_eq!(Resources::from_proto(&a.to_proto()), Ok(a.clone()));
-        // The lists have at most one reservation level, so the older format can express them too.
+        // The generated resources have no refined reservations, so they also round-trip through the older protobuf
+        // format, which has a single `role` field.
         prop_assert_eq!(Resources::from_proto(&a.to_proto_unrefined().unwrap()), Ok(a));
     }
 

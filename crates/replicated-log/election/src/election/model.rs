@@ -149,7 +149,8 @@ impl World {
         }
     }
 
-    /// Returns whether `voter` still believes in a leader other than `candidate`.
+    /// Returns whether `voter` refuses to vote for `candidate` because of a leader's lease: `voter` is itself the
+    /// leader, or has heard from a leader other than `candidate` within the election timeout.
     fn has_lease(&self, voter: usize, candidate: usize) -> bool {
         let node = &self.nodes[voter];
         let hears = node.heard.is_some_and(|(step, leader)| {

@@ -17,11 +17,13 @@ use crate::election::Candidate;
 use crate::znode::{Announcement, DesiredState, Node, Owner, Step};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Maximum number of znodes read. More znodes mean that another application uses the path.
+/// Maximum number of znodes that are read under the masters' path; further znodes are ignored. No cluster has this many
+/// masters, so the limit matters only if another application uses the same path.
 const MAX_NODES: usize = 64;
 
-/// Maximum number of consecutive znode creations and deletions before this master backs off. A leader needs one
-/// deletion for each znode ahead of its own. More changes than that indicate a conflict between masters.
+/// Maximum number of consecutive znode creations and deletions before this master backs off. A new leader deletes each
+/// znode with a lower sequence number once, which stays below this limit. Reaching the limit suggests that masters keep
+/// deleting each other's znodes.
 const MAX_STEPS: u32 = 2 * MAX_NODES as u32;
 
 /// Timeout for deleting the znode on shutdown. If the deletion times out, the znode expires with the session.
@@ -30,8 +32,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Settings for a master's znode.
 #[derive(Debug, Clone)]
 pub struct AnnouncerSettings {
-    /// The value of `--zk_session_timeout`: a master that is silent for this long loses its znode. By default
-    /// ZooKeeper clamps it to between 2 and 20 ticks.
+    /// The value of `--zk_session_timeout`: a master that does not contact ZooKeeper for this long loses its znode. By
+    /// default the ZooKeeper server limits the timeout to between 2 and 20 times its `tickTime` setting.
     pub session_timeout: Duration,
     /// Seed for the backoff jitter.
     pub seed: [u64; 2],
@@ -58,8 +60,11 @@ struct Requests {
     steps_back: u64,
 }
 
-/// Announces a master in ZooKeeper, as Mesos does. Requests never wait for ZooKeeper: a background task applies
-/// them when it can, and again after a session is lost. ZooKeeper does not control the master.
+/// Announces a master in ZooKeeper with a znode, as Mesos does, so that clients can find the leader. The announcement
+/// has no influence on which master leads.
+///
+/// Methods such as `lead` and `follow` never wait for ZooKeeper. A background task updates the znode when ZooKeeper is
+/// reachable, and recreates the znode after a session is lost.
 ///
 /// Dropping this handle ends the session, which deletes the znode.
 #[derive(Debug)]
@@ -128,7 +133,7 @@ impl Announcer {
     pub async fn close(self) {
         let Announcer { requests, task, .. } = self;
         drop(requests);
-        // After a timeout, the znode expires with the session.
+        // Ignore a timeout: ZooKeeper deletes the znode anyway when the session expires.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, task).await;
     }
 }
@@ -256,7 +261,8 @@ impl Keeper {
             Step::Rest { until_mono_ns } => {
                 let until = until_mono_ns.map(|ns| self.zero + Duration::from_nanos(ns));
                 tokio::select! {
-                    // All arms are cancel-safe: the state is read again after waking.
+                    // All arms are cancel-safe: they only wait for a change, and the next call to `tend` reads the
+                    // znodes and the requests again.
                     _ = changed.changed() => Ok(()),
                     () = session::cut(client) => {
                         Err(Interrupted::By(Error::ConnectionLoss))
@@ -271,8 +277,9 @@ impl Keeper {
         }
     }
 
-    /// Returns the sorted znodes, their addresses, and a watcher for changes. If the parent path is missing,
-    /// creates it, or returns `None` if this master should not be announced.
+    /// Returns the masters' znodes sorted by sequence number, the master address in each znode, and a watcher that
+    /// fires when the list changes. If the parent znode is missing, creates it first. Exception: if `desired` is
+    /// `Away`, a missing parent is not created and the result is `None`.
     async fn read_znodes(
         &self,
         client: &Client,
@@ -294,7 +301,8 @@ impl Keeper {
         for name in NodeName::in_order(&names).into_iter().take(MAX_NODES) {
             let (content, stat) = match client.get_data(&self.path_of(&name)).await {
                 Ok(found) => found,
-                // The znode was deleted after the listing; the watcher will fire.
+                // The znode was deleted after it was listed. Skip it: the deletion triggers the watch on the list, so
+                // the list will be read again.
                 Err(Error::NoNode) => continue,
                 Err(error) => return Err(Interrupted::By(error)),
             };
@@ -316,7 +324,7 @@ impl Keeper {
     async fn remove_ours(&mut self, client: &Client) {
         if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Away).await {
             for node in nodes.iter().filter(|node| node.owner == Owner::Us) {
-                // On failure, the znode expires with the session.
+                // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session ends.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
             }
         }
@@ -326,7 +334,8 @@ impl Keeper {
         format!("{}/{}", self.url.path(), name.as_str())
     }
 
-    /// Returns the same ACL as Mesos: world-readable and creator-writable with credentials, otherwise open.
+    /// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials, anyone can read the
+    /// znode but only its creator can change it. Without credentials, anyone has full access.
     fn acl(&self) -> Vec<Acl> {
         match self.url.user() {
             None => Acls::anyone_all().to_vec(),

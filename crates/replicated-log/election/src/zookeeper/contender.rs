@@ -12,9 +12,12 @@ use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
 use crate::election::{Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Tells the master when to campaign under `--election zookeeper`: when its znode has the lowest sequence number. If
-/// the master cannot win, it recreates its znode with a higher number, so that the next master campaigns. In this mode
-/// a leader deletes no other znodes, because its znode was already first.
+/// Tells the master when to campaign (start a raft election) under `--election zookeeper`. A master campaigns when its
+/// znode has the lowest sequence number. If the master cannot win, it recreates its znode with a higher number, so that
+/// the next master campaigns.
+///
+/// Clients take the znode with the lowest number for the leader. In this mode the winner already has that znode, so it
+/// does not need to delete the znodes of other masters.
 ///
 /// Dropping the contender ends the ZooKeeper session, which deletes the znode.
 #[derive(Debug)]
@@ -46,13 +49,15 @@ impl Contender {
         board.follow();
         let status = board.status();
         let (raft, views) = watch::channel(RaftReport::default());
-        // The channel holds one signal to campaign; further signals are dropped while that signal is unread.
+        // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
+        // is 1 and further signals are dropped.
         let (teller, turns) = mpsc::channel(1);
         let task = tokio::spawn(compete(election, board, views, teller));
         Contender { raft, turns, status, task }
     }
 
-    /// Reports a change of raft leadership. A leader that is silent for an election timeout counts as lost.
+    /// Tells the contender that raft's view of the leadership has changed. The caller should report `Leaderless` when
+    /// the leader has sent nothing for an election timeout.
     pub fn raft(&self, view: RaftView) {
         self.raft.send_modify(|told| {
             let ends = matches!(view, RaftView::Leaderless | RaftView::Following);

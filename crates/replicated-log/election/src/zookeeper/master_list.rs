@@ -11,7 +11,8 @@ use crate::announcement::{self, NodeName};
 use crate::backoff::Backoff;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Maximum number of znodes read; more than any cluster has masters.
+/// Maximum number of znodes that are read; further znodes are ignored. Each master has one znode, and no cluster has
+/// this many masters.
 const MAX_NODES: usize = 16;
 
 /// The latest known list of masters.
@@ -20,7 +21,8 @@ pub(crate) struct MasterList {
     /// The last non-empty list of masters, leader first. It is kept when all znodes disappear, because after a
     /// long ZooKeeper outage the znodes expire although the masters still run.
     pub masters: Vec<Address>,
-    /// True if the last read found at least one master.
+    /// True if `masters` comes from the latest read of the znodes. False if that read found no master, so that
+    /// `masters` still holds an older list.
     pub is_current: bool,
     /// True once the znodes have been read.
     pub has_looked: bool,
@@ -33,7 +35,7 @@ pub(crate) struct MasterList {
 pub(crate) struct MasterListWatcher(watch::Receiver<MasterList>);
 
 impl MasterListWatcher {
-    /// Starts watching.
+    /// Spawns a task that watches the masters' znodes under `url`. `seed` seeds the jitter of the reconnect backoff.
     pub fn start(url: ZooKeeperUrl, session_timeout: Duration, seed: [u64; 2]) -> Self {
         let (sender, receiver) = watch::channel(MasterList::default());
         let watcher = Watcher { url, session_timeout, sender };
@@ -85,7 +87,8 @@ impl Watcher {
         let closed = async |sender: &watch::Sender<MasterList>| sender.closed().await;
         loop {
             let trouble = tokio::select! {
-                // Both `select!` arms are cancel-safe.
+                // Both arms are cancel-safe. The session is cancelled only when all receivers of the list are gone, and
+                // then this task ends.
                 () = closed(&self.sender) => return,
                 trouble = self.session(&mut backoff) => trouble,
             };
@@ -148,7 +151,8 @@ impl Watcher {
                         }
                     }
                 }
-                // The znode was deleted after the listing; the watcher will fire.
+                // The znode was deleted after it was listed. Skip it: the deletion triggers the watch on the list, so
+                // the list will be read again.
                 Err(Error::NoNode) => {}
                 Err(error) => return Err(error),
             }
