@@ -1,6 +1,7 @@
-//! Finds out why a request to the masters failed, by probing each master.
+//! Finds out why a request to the masters failed, by sending a plaintext HTTP request (a probe) to each master.
 //!
-//! A gRPC error does not say that the master requires TLS, or which masters are missing for a majority.
+//! The gRPC error of the failed request is not enough. It does not reveal that a master requires TLS, or which masters
+//! are down when no leader can be elected.
 
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ use crate::failure::Failure;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to a plaintext request.
 const RESPONSE_BYTES_MAX: usize = 512;
-/// Part of a master's response to a plaintext request on a TLS port.
+/// Substring that identifies the error with which a master's TLS port answers a plaintext request.
 const TLS_REQUIRED: &str = "this port is encrypted";
-/// Part of the error of a master that knows no leader.
+/// Substring that identifies the error returned by a master that knows no leader.
 const NO_LEADER: &str = "no leader is elected";
 
 /// The result of a plaintext request to a master.
@@ -75,8 +76,8 @@ async fn probe(address: String) -> (String, Probe) {
     (address, probe)
 }
 
-/// Builds the failure for a cluster without a leader. `masters` are the addresses from `--master`, because only a leader
-/// could list the real members.
+/// Builds the error for a cluster without a leader, naming the masters that do not respond. `masters` holds the probe
+/// result for each address in `--master`. The real member list is unavailable, because only a leader can return it.
 fn no_leader(masters: &[(String, Probe)]) -> Failure {
     let silent = masters.iter().filter(|(_, probe)| *probe == Probe::Silent);
     let silent = Vec::from_iter(silent.map(|(address, _)| address.as_str()));

@@ -71,8 +71,8 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     Ok(())
 }
 
-/// One row of the output: a framework in one role, and the agents that are (or are not) offered to it for the same
-/// reason.
+/// One row of the output. It covers one framework in one role, and a group of agents that share the same reason for
+/// being offered, or not offered, to that framework.
 #[derive(Debug, PartialEq, Serialize)]
 struct ExplanationRow {
     framework: String,
@@ -81,7 +81,7 @@ struct ExplanationRow {
     before: Option<u64>,
     weight: f64,
     dominant_resource: Option<String>,
-    /// Dominant share, from 0 to 1.
+    /// Dominant share as in DRF: the largest fraction of any one cluster resource that is allocated, from 0 to 1.
     dominant_share: f64,
     /// The role's quota, if set.
     quota: Option<String>,

@@ -63,7 +63,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         Err(error) => error,
     };
     let message = problem.to_string();
-    // If the path is a file, print the file instead. Older agents report this case as "no directory".
+    // If the listing failed because the path is a file, print that file. The agent's error then says "not a directory",
+    // or "no directory" in older versions.
     if !message.contains("not a directory") && !message.contains("no directory") {
         return Err(Failure::of(&problem));
     }
@@ -147,8 +148,8 @@ fn temporary_beside(to: &Path) -> std::io::Result<NamedTempFile> {
         .tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
-/// Returns the virtual path under which the agent's file API serves a sandbox file. For a command task, the executor id
-/// in that path is the task id.
+/// Returns the path under which the agent's file API serves a file in the task's sandbox. The path contains the
+/// executor id. This function uses the task id there, because the two ids are equal for a command task.
 fn virtual_path(task: &Task, path: &str) -> String {
     let (framework, id) = (&task.framework_id.value, &task.task_id.value);
     format!("/frameworks/{framework}/executors/{id}/runs/latest/{}", path.trim_start_matches("./"))

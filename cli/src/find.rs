@@ -64,7 +64,8 @@ fn task_and_matches<'t>(
 /// task.
 fn begins(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
-    // Check whether the prefix ends in the middle of a number. Letters may precede the number, as in `S10`.
+    // The prefix splits a number if it ends with a number (`S1` counts, despite its letter) and the id continues with
+    // more digits (`S10`).
     let is_end = |c: char| !c.is_ascii_alphanumeric();
     let before = part.rsplit(is_end).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());
@@ -154,8 +155,9 @@ pub(crate) async fn remembered(
     Ok((task, agent))
 }
 
-/// Asks the agents for a task that the master does not know. Skips large clusters, where that would take too
-/// long. Also returns the number of tasks that match on all agents.
+/// Asks all agents for a task that the master does not know. Returns the task, its agent, and the total number of
+/// matching tasks. Returns `None` without asking if the cluster has more than `ASKED` agents, because asking would take
+/// too long.
 async fn forgotten(
     master: &Master,
     wanted: &str,
@@ -209,8 +211,8 @@ pub(crate) async fn agent(
     })
 }
 
-/// Finds an agent by id, host, id prefix or id suffix. A host may have had other agents before, so registered
-/// agents take precedence.
+/// Finds an agent by id, host, id prefix or id suffix. A host name can also match agents that ran on that host earlier,
+/// so registered agents take precedence over recovered and unreachable agents.
 pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (registered, away) = agents(master).await?;
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, away])? })

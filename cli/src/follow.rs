@@ -18,9 +18,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time to wait for an unavailable agent after the task has ended. While the task runs, `PATIENCE` applies.
 const PATIENCE_AFTER_END: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(600);
-/// Maximum number of tokens to try. An agent that has just registered may reject the first token.
+/// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a
+/// new access token from the master. Retrying helps, because an agent that has just registered may briefly reject
+/// tokens.
 const TOKENS_MAX: u32 = 10;
-/// Delay before warning about an unavailable agent, so that a restart causes no warning.
+/// Time that an agent must be unavailable before a warning is printed. A normal agent restart is shorter, so it causes
+/// no warning.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Returns this process's stdout as an async file, so that writes do not block a runtime thread.
@@ -61,7 +64,8 @@ pub(crate) async fn copy(
     over: watch::Receiver<bool>,
 ) -> Result<(), Interrupted> {
     let mut request = source.request;
-    // Expected offset of the next chunk; `None` while it is not known.
+    // File offset at which the next chunk should start, used to warn about gaps in the output. `None` while the offset
+    // is not known.
     let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
     let mut away = RetryState::default();
     loop {
@@ -77,7 +81,8 @@ pub(crate) async fn copy(
             }
         };
         away.refused = if problem.is_unauthenticated() { away.refused + 1 } else { 0 };
-        // The master reports a restarting agent as not found until the agent has registered again.
+        // Retry only errors that may be temporary. "Not found" is such an error: the master returns it for a restarting
+        // agent until the agent has registered again.
         let may_pass =
             problem.is_lost() || problem.is_not_found() || (1..TOKENS_MAX).contains(&away.refused);
         let patience = if *over.borrow() { PATIENCE_AFTER_END } else { PATIENCE };
@@ -98,7 +103,7 @@ pub(crate) async fn copy(
 struct RetryState {
     since: Option<Instant>,
     is_told: bool,
-    /// Number of consecutive tokens that the agent rejected.
+    /// Number of consecutive connection attempts in which the agent rejected the access token.
     refused: u32,
 }
 
@@ -107,7 +112,8 @@ enum Stop {
     Interrupted(Interrupted),
 }
 
-/// Copies from `request.offset` on, and advances that offset as data is written.
+/// Copies the file from the agent to `sink`, starting at `request.offset`. Advances that offset as data is written, so
+/// that a retry resumes where this call stopped.
 async fn read(
     agent: &Agent,
     request: &mut FileRequest,

@@ -85,8 +85,8 @@ async fn print(
     agent: &get_agents::Agent,
     task: &Task,
 ) -> Result<(), Failure> {
-    // Look up all files before printing. If the agent is down, a lookup fails immediately, whereas a copy would wait
-    // for the agent to restart.
+    // Check that all files exist before copying any of them. If the agent is down, this check fails immediately,
+    // whereas `copy` would wait for the agent to come back.
     let connected = master.agent(agent).await?;
     let mut copies = Vec::new();
     for (path, to_stderr) in arguments.files() {
@@ -154,7 +154,8 @@ async fn offset_of_last(
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
         match beginning_of_last(&end, lines) {
             Some(at) => return Ok(offset.saturating_add(at as i64)),
-            // The whole file was read, or the limit is reached.
+            // Too few lines were found, but the whole file or `TAIL_BYTES_MAX` bytes have been read. Print all that was
+            // read.
             None if (end.len() as i64) < length || length == TAIL_BYTES_MAX => return Ok(offset),
             None => length = length.saturating_mul(8).min(TAIL_BYTES_MAX),
         }

@@ -63,8 +63,8 @@ use clap::Parser;
 use crate::arguments::{Arguments, Command};
 use crate::failure::Failure;
 
-/// Daemons run for months and allocate from many threads; glibc's heap would fragment and stay at its peak
-/// size. RocksDB uses this allocator too.
+/// Uses jemalloc instead of glibc's malloc, also for RocksDB. Daemons run for months and allocate from many threads, so
+/// glibc's heap would fragment and stay at its peak size.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -89,7 +89,8 @@ fn main() -> ExitCode {
     let outcome = runtime
         .block_on(dispatch(arguments))
         .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
-    // Do not wait for blocked work, such as a write to a stopped terminal.
+    // Do not wait for the runtime's blocking threads. They may hang, for example in a write to a terminal paused with
+    // Ctrl-S.
     runtime.shutdown_background();
     let code = match outcome {
         Ok(code) => code,

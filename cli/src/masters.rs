@@ -10,7 +10,7 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 
-/// Time to wait for the new leader after a hand-over. It covers a few elections.
+/// Time to wait for a new leader after `mezzo master hand-over`. Long enough for a few Raft election rounds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -23,13 +23,13 @@ struct MasterRow {
     /// has not heard from it within the last election timeout).
     state: &'static str,
     votes: bool,
-    /// Number of log entries that the master has not confirmed.
+    /// Number of Raft log entries by which this master lags behind the leader.
     behind: u64,
     /// Mezzo release; null if the master has not reported it, or is too old to do so.
     release: Option<String>,
-    /// Highest registry format that the master supports.
+    /// Highest version of the registry's data format that this master supports.
     format: u32,
-    /// Registry format in use: the highest that all masters support.
+    /// Version of the registry's data format that the cluster uses: the highest that all masters support.
     cluster_format: u32,
 }
 
@@ -43,7 +43,7 @@ impl MasterRow {
         };
         let MasterStatus { node_id, address, votes, behind, release, format, .. } = master;
         let release = (!release.is_empty()).then_some(release);
-        // A master that reports no format supports format 1.
+        // The value 0 means that no registry format version was reported. Treat it as version 1, the oldest.
         let (format, cluster_format) = (format.max(1), cluster_format.max(1));
         Self { node_id, address, state, votes, behind, release, format, cluster_format }
     }

@@ -13,7 +13,8 @@ use crate::terminal;
 /// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes.
 const CELL_CHARS_MAX: usize = 256;
 
-/// Stands in for the cells of the last column while the other columns are aligned.
+/// Temporary content of the last column while the table is laid out. It marks the end of the other columns' padding,
+/// and is then replaced with the real cell.
 const PLACEHOLDER: &str = "|";
 
 /// Output format of a list.

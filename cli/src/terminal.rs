@@ -15,7 +15,7 @@ pub(crate) fn lines(text: &str) -> Cow<'_, str> {
 
 /// Like [`lines`], but for JSON text. JSON encoding leaves some control characters unescaped.
 pub(crate) fn json(text: &str) -> Cow<'_, str> {
-    // Every escaped character is a single UTF-16 code unit.
+    // One `\uXXXX` escape is enough: all characters that get escaped are below U+10000, so none needs a surrogate pair.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))
 }
 

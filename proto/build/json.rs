@@ -8,8 +8,8 @@ use crate::schema::{Cardinality, Field, Kind, Message, Schema};
 /// protobuf, where Mesos clients skip them, but not in JSON, where strict clients reject unknown fields.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
-/// Messages whose lists are written even if they are empty. The Mesos agent serializes these by
-/// hand; it omits empty lists everywhere else.
+/// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent, which has handwritten
+/// JSON code for these three messages, and omits empty lists in all other messages.
 const WITH_EMPTY_LISTS: [&str; 3] = [
     "mezzo.v1.agent.Response.GetTasks",
     "mezzo.v1.agent.Response.GetExecutors",

@@ -31,7 +31,7 @@ pub fn generate(schema: &Schema) -> String {
                 Kind::Scalar | Kind::Enum(_) if field.label == Cardinality::Repeated => {
                     "Inner::Numbers".to_owned()
                 }
-                // An unknown enum value counts as a missing field, as in Mesos.
+                // Check the value of a required enum field: as in Mesos, an unknown value counts as a missing field.
                 Kind::Enum(name) if required => {
                     format!("Inner::Enum({}::is_valid)", schema.enums[name].rust)
                 }
@@ -58,7 +58,8 @@ pub fn generate(schema: &Schema) -> String {
 fn element(schema: &Schema, message: &Message, field: &Field) -> String {
     let size = |name: &String| match schema.messages.get(name) {
         Some(message) => format!("std::mem::size_of::<{}>()", message.rust),
-        // Google's well-known types hold only a few numbers.
+        // A type that is not in the schema is one of Google's well-known types, such as `Duration`. Those hold only a
+        // few numbers, so 64 bytes are enough.
         None => "64".to_owned(),
     };
     match (field.label, &field.kind) {

@@ -21,9 +21,10 @@ pub struct Options {
     /// Sets every field that has an explicit default. JSON writes such defaults for unset fields, so only a message
     /// with all of them set survives a JSON round trip unchanged.
     pub set_defaulted: bool,
-    /// Sets fields that Mezzo added to Mesos' messages. They are not in JSON.
+    /// If true, the generator also sets the fields that Mezzo added to Mesos' messages. JSON output omits those fields.
     pub own_fields: bool,
-    /// Omits the nth required field, counted from 0.
+    /// If `Some(n)`, the generator omits the nth required field that it reaches (counted from 0), which makes the
+    /// message invalid.
     pub drop_required: Option<usize>,
 }
 
@@ -91,8 +92,8 @@ impl Descriptors {
         })
     }
 
-    /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. Also returns the
-    /// path of the omitted required field, if any.
+    /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. If `options.drop_required` caused a
+    /// required field to be omitted, also returns the path of that field.
     pub fn bytes(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
         let mut maker = Maker { all: self, options, tape: Tape::new(tape), dropped: None };
         let mut out = Vec::new();

@@ -19,11 +19,13 @@ use crate::wire::{Fields, Wire};
 #[cfg(test)]
 mod tests;
 
-/// Maximum memory of one decoded message, in bytes. Requests (at most 64 MiB) can grow about
-/// tenfold when decoded. The limit mainly stops requests that consist of empty list elements.
+/// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow about tenfold when
+/// decoded. The limit mainly stops requests made of empty list elements, which grow far more: each takes two bytes on
+/// the wire, but a whole struct in memory.
 pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
-/// Messages with up to this many checked fields are scanned with counters on the stack.
+/// The scan counts the occurrences of each field in a message's `Shape`. For up to this many fields, the counters are
+/// on the stack, which avoids a heap allocation.
 const FEW_FIELDS: usize = 24;
 
 /// Maximum number of missing fields to report.
@@ -86,14 +88,15 @@ pub fn memory_of<T: Required>(message: &T) -> usize {
     let bytes = message.encode_to_vec();
     match decoded_size::<T>(&bytes) {
         Ok(memory) => memory,
-        // A message that was decoded can still exceed the limit here, because its new encoding can be longer.
+        // The message is already in memory, but its estimate can still exceed `MAX_DECODED_BYTES`: the estimate
+        // includes the encoded length, and `bytes` can be longer than the encoding that was received.
         Err(DecodeError::TooLarge { limit }) => limit + bytes.len(),
         Err(_) => bytes.len(),
     }
 }
 
-/// The fields of a message type that the scan must visit: required fields, nested messages, and fields whose values
-/// use heap memory.
+/// The fields of a message type that `decode_checked` must examine before decoding: required fields, nested messages,
+/// and fields whose values use heap memory.
 #[doc(hidden)]
 pub struct Shape {
     pub(crate) fields: &'static [FieldShape],
@@ -111,7 +114,8 @@ pub(crate) struct FieldShape {
 enum Inner {
     Opaque,
     Enum(fn(i32) -> bool),
-    /// A list of numbers. If the list is packed, each number takes at least one byte, which bounds their count.
+    /// A repeated numeric field. For a packed list, the memory estimate assumes one number per encoded byte, which is
+    /// the most that the list can hold.
     Numbers,
     One(&'static Shape),
     Each(&'static Shape),
@@ -133,8 +137,9 @@ impl Traversal {
         Ok(())
     }
 
-    /// Scans a message that may have been joined from several parts. The joined copy counts as memory, because every
-    /// level of nesting can hold such a copy.
+    /// Scans a nested message. If its field occurred several times, `whole` is a copy that concatenates the
+    /// occurrences. That copy counts towards the memory limit, because every level of nesting can hold such a copy at
+    /// the same time.
     fn joined(
         &mut self,
         whole: Cow<'_, [u8]>,

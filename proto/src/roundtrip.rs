@@ -17,7 +17,8 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     name: &str,
     tape: &[u8],
 ) {
-    // With all defaulted fields set, the round trip is exact.
+    // `FULL` sets every field that has a default value. Encoding then has no defaults to fill in, so a round trip must
+    // return an equal message.
     let (bytes, _) = all.bytes(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let again: T = decode_checked(&message.encode_to_vec()).expect("own bytes");
@@ -35,7 +36,8 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     let text = json::to_vec(&message);
     let again: T = json::from_slice(&text).expect("own text");
     assert_eq!(text, json::to_vec(&again), "{name}");
-    // Strict clients refuse JSON with a field that they do not know.
+    // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict Mesos clients reject
+    // unknown fields.
     let tree = serde_json::from_slice(&text).expect("own text");
     assert_eq!(all.own_field_in(name, &tree), None, "{tree}");
 }
@@ -89,7 +91,8 @@ fn own_fields_are_recognized_by_their_message() {
 }
 
 fn tape() -> impl Strategy<Value = Vec<u8>> {
-    // Generate the byte 1 often, because that byte makes the generator set an optional field.
+    // These random bytes drive the choices of the message generator. The byte 1 makes it set an optional field, so
+    // produce that byte often.
     proptest::collection::vec(prop_oneof![2 => Just(1u8), 3 => any::<u8>()], 0..600)
 }
 

@@ -28,13 +28,13 @@ impl Backoff {
     }
 }
 
-/// Returns a non-cryptographic seed, for spreading clients over masters.
+/// Returns a non-cryptographic random seed for the leader search, so that clients do not all try the same master first.
 pub(crate) fn random_seed() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
 
-/// Returns a random number in 0..1, for jitter. The standard library seeds each `RandomState`
-/// differently, which saves a dependency.
+/// Returns a random number in 0..1, for jitter. The randomness comes from `RandomState`, which the standard library
+/// seeds differently each time. This avoids a dependency on a random number crate.
 fn random_fraction() -> f64 {
     let bits = RandomState::new().build_hasher().finish() >> 11;
     bits as f64 / (1u64 << 53) as f64

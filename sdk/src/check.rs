@@ -271,8 +271,8 @@ fn number(port: CheckPort, ports: &[u64]) -> u32 {
     }
 }
 
-/// Returns a task's ports in ascending order, like `PORT0`, `PORT1`, …, up to the maximum number of
-/// those variables.
+/// Returns a task's ports in ascending order, so that index `i` holds the value of the task's environment variable
+/// `PORT<i>`. Returns at most 512 ports, the maximum number of those variables.
 pub(crate) fn ports_of(resources: &[v1::Resource]) -> Vec<u64> {
     const MAX: usize = 512;
     let ranges = resources

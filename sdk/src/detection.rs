@@ -1,4 +1,4 @@
-//! Server detection: resolves master and agent addresses in the syntax of `--master`.
+//! Finds the masters or agents to connect to, from an address string in the syntax of the `--master` flag.
 
 use mezzo_access::Identity;
 use mezzo_replicated_log_election as election;
@@ -40,7 +40,7 @@ impl Detector {
         Detector { identity, ..self }
     }
 
-    /// Returns at least one server to try, the most likely first.
+    /// Returns the servers to try, with the most likely leader first. The list is never empty.
     pub(crate) async fn candidates(&self) -> Result<Vec<Address>, ConnectError> {
         self.inner.candidates().await.map_err(|error| self.undetected(error))
     }
@@ -51,8 +51,8 @@ impl Detector {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until a leader other than `known` has been announced in ZooKeeper for some time, and returns that leader.
-    /// Ignores `doubted`, a master that has said that it is not the leader. Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader. Never
+    /// returns `doubted`, a master that has told this client that it is not the leader. Cancel-safe.
     pub(crate) async fn moved(
         &self,
         known: Option<&Address>,
@@ -99,7 +99,8 @@ impl Detector {
     }
 }
 
-/// Returns the error for an empty address list. Parsing never produces such a list.
+/// Returns the error to report if there was no server to try. This is only a fallback, because a parsed address always
+/// yields at least one server.
 pub(crate) fn no_address(server: ServerKind) -> ConnectError {
     ConnectError::Address { server, address: String::new(), problem: "it is empty" }
 }

@@ -13,7 +13,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Largest message accepted: the answer to GET_TASKS of a cluster with 200 000 tasks fits.
+/// Maximum size of a received message. It is large enough for the GET_TASKS response of a cluster with 200 000 tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// A validated server address, with the client identity to present to that server.

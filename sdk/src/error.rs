@@ -118,14 +118,14 @@ fn next_step(server: ServerKind, address: &str) -> &'static str {
     }
 }
 
-/// The addresses that were unreachable during one attempt to connect. The list is no longer than the list of servers
-/// that are tried.
+/// Collects the addresses that were unreachable during one attempt to connect, so that the final error can name them
+/// all.
 #[derive(Debug, Default)]
 pub(crate) struct UnreachableAddresses(Vec<String>);
 
 impl UnreachableAddresses {
-    /// Records the address of an `Unreachable` error, and returns the error with all addresses recorded so far. Returns
-    /// any other error unchanged.
+    /// If `error` is `Unreachable`, records its address and replaces that address with a comma-separated list of all
+    /// addresses recorded so far. Returns any other error unchanged.
     pub(crate) fn merge(&mut self, mut error: ConnectError) -> ConnectError {
         if let ConnectError::Unreachable { address, .. } = &mut error {
             if !self.0.contains(&*address) {
@@ -138,7 +138,7 @@ impl UnreachableAddresses {
 }
 
 impl ConnectError {
-    /// Returns whether an unchanged retry may succeed later.
+    /// Returns whether the error is temporary, so that the same attempt may succeed later.
     pub fn is_temporary(&self) -> bool {
         match self {
             ConnectError::Unreachable { .. }
@@ -247,7 +247,7 @@ pub enum Ended {
         problem: String,
     },
 
-    /// The agent requested a shutdown, or did not return within the recovery timeout.
+    /// The agent requested a shutdown, or the executor could not reconnect to it within the recovery timeout.
     #[error("the executor must shut down: {reason}")]
     Shutdown {
         /// The cause of the shutdown.
@@ -315,7 +315,7 @@ pub enum OperatorError {
         problem: String,
     },
 
-    /// Mesos' HTTP API has no such call.
+    /// The call is a Mezzo extension that requires gRPC, but this client is connected over HTTP.
     #[error("{call} is not available over {transport}; connect with Transport::Grpc")]
     NeedsGrpc {
         /// The call's name.
@@ -329,8 +329,9 @@ pub enum OperatorError {
     Connect(#[from] ConnectError),
 }
 
-/// Returns a hint for a 401 from an agent. The agent's own message does not help, because the agent
-/// never sees the credentials that the caller sends to the masters.
+/// Returns a hint to append to a 401 error from an agent, or an empty string for other errors. The client authenticates
+/// to agents with a token from the masters, not with the user's credentials. The cause may therefore be the masters'
+/// configuration, which the agent's own message cannot explain.
 fn advice(server: ServerKind, code: u16) -> &'static str {
     match (server, code) {
         (ServerKind::Agent, 401) => {
@@ -377,7 +378,7 @@ impl OperatorError {
         matches!(self, OperatorError::Refused { code: 401, .. })
     }
 
-    /// Returns whether the connection failed, as opposed to the request.
+    /// Returns whether the error is a connection failure, as opposed to a problem with the call itself.
     pub fn is_lost(&self) -> bool {
         match self {
             OperatorError::Lost { .. } => true,

@@ -91,9 +91,9 @@ impl Framework {
         self
     }
 
-    /// Declares that no scheduler will reconnect. While the framework is disconnected, the master
-    /// acknowledges its updates, and removes it when the last task has ended. Send this with
-    /// [`update_framework`](crate::Calls::update_framework) after launching all tasks.
+    /// Lets the framework's tasks run to completion without a scheduler. While the framework is disconnected, the
+    /// master acknowledges the status updates itself, and removes the framework when its last task has ended. Launch
+    /// all tasks first, then send this setting with [`update_framework`](crate::Calls::update_framework).
     pub fn unattended(self) -> Self {
         self.label(mezzo_types::UNATTENDED, "true")
     }

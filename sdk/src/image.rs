@@ -63,8 +63,9 @@ impl Image {
 pub struct Volume(v1::Volume);
 
 impl Volume {
-    /// Mounts a path of the agent, which must be in its `--allowed-host-paths`. A relative `source` is in the sandbox
-    /// instead, and may be a fetched file or a persistent volume.
+    /// Mounts the file or directory `source` at `target`. An absolute `source` is a path on the agent's host, and the
+    /// agent's `--allowed-host-paths` must allow it. A relative `source` is a path in the task's sandbox, such as a
+    /// fetched file or a persistent volume.
     pub fn path(source: impl Into<String>, target: impl Into<String>) -> Self {
         Volume(v1::Volume { host_path: Some(source.into()), ..writable(target) })
     }

@@ -23,8 +23,9 @@ impl OfferCapacity {
         OfferCapacity { agent_id: offer.agent_id.clone(), left, special }
     }
 
-    /// Subtracts the task's demand and returns the task bound to the offer's agent. Uses reserved
-    /// resources first. Returns `None` and changes nothing if the task does not fit.
+    /// Places `task` on the offer: subtracts its resources from the remaining capacity, and returns a `TaskInfo` to
+    /// launch on the offer's agent. Uses reserved resources first. Returns `None` and changes nothing if the task does
+    /// not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         let demand = task.demand();
         let (mut left, mut special) = (self.left.clone(), self.special.clone());
@@ -111,7 +112,7 @@ fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v
         **offered == like_offered && amount_of(offered) >= amount_of(wanted).max(1)
     };
     let offered = left.iter_mut().find(is_same)?;
-    // Several tasks can use a shared resource.
+    // A shared resource is not subtracted from the offer, because several tasks can use it at once.
     if offered.shared.is_none() {
         let rest = amount_of(offered) - amount_of(wanted);
         offered.scalar = Some(v1::value::Scalar { value: rest as f64 / 1000.0 });

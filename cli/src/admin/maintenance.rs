@@ -98,7 +98,8 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     Ok(())
 }
 
-/// Moves the machines to a new window, or removes them if `window` is `None`. Drops empty windows.
+/// Returns `schedule` with `machines` moved to the new maintenance window `window`, or removed if `window` is `None`.
+/// Windows that are left without machines are dropped.
 fn replanned(
     mut schedule: Schedule,
     machines: Vec<v1::MachineId>,

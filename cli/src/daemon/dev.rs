@@ -51,7 +51,7 @@ pub(crate) struct DevFlags {
     log_level: Option<String>,
 }
 
-/// Certificates of the daemons and the user. Empty without `--tls`.
+/// TLS flags (certificate, key and CA) of the master, the agent and the user's CLI commands. Empty without `--tls`.
 #[derive(Debug, Default)]
 struct Identities {
     master: IdentityFlags,
@@ -133,7 +133,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
             .map_err(|error| Failure::of(&error))
     });
     let started = tokio::select! {
-        // Both arms are cancel-safe: neither consumes anything before it completes.
+        // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a signal.
         address = agent.ready() => address.map(Some),
         _ = interrupts.next() => Ok(None),
     };
@@ -150,7 +150,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     if let Ok(Some(_)) = started {
         tokio::select! {
-            // All arms are cancel-safe: a daemon's exit can still be awaited later.
+            // All arms are cancel-safe: if `end()` is cancelled here, a later call still returns the daemon's exit
+            // result.
             _ = interrupts.next() => {}
             ended = master.end() => {
                 agent.stop(Shutdown::Stop).await?;
@@ -169,7 +170,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         agent.and(master)
     };
     tokio::select! {
-        // A second interrupt drops the shutdown future on purpose, to exit immediately.
+        // A second Ctrl-C exits immediately. It deliberately cancels `orderly`, the graceful shutdown.
         outcome = orderly => outcome,
         _ = interrupts.next() => {
             warn("tasks may still be running; the next `mezzo dev` recovers them");
@@ -224,7 +225,8 @@ impl<S> Daemon<S> {
     /// Stops the daemon and waits for it to exit.
     async fn stop(&mut self, order: S) -> Result<(), Failure> {
         if let Some(stop) = self.stop.take() {
-            // Sending fails if the daemon has just exited; its result gives the reason.
+            // Ignore the error: sending fails only if the daemon has already exited, and `end` below returns its exit
+            // result.
             let _ = stop.send(order);
         }
         self.end().await
@@ -291,7 +293,8 @@ fn agent_flags(
         option("--work-dir=", &directory.join("agent")),
         option("--runtime-dir=", &directory.join("run")),
         format!("--cgroups-root={}", cgroups_root(directory)).into(),
-        // Allow all host paths, because this cluster lets tasks run as root anyway.
+        // Let tasks use any host path. A restriction would protect nothing, because a `mezzo dev` cluster lets tasks
+        // run as root.
         "--allowed-host-paths=/:idmap".into(),
         "--image-local-dirs=/".into(),
         "--allow-privileged".into(),
@@ -311,8 +314,8 @@ fn option(name: &str, path: &Path) -> OsString {
     option
 }
 
-/// Derives the cgroup name from the directory (FNV-1a of its path). Clusters in different directories must not
-/// share cgroups, and a restarted cluster must find its cgroups again.
+/// Returns the name of the cluster's root cgroup, which contains a hash (FNV-1a) of the data directory's path. Clusters
+/// with different directories thus get separate cgroups, and a restarted cluster gets the same name again.
 fn cgroups_root(directory: &Path) -> String {
     let hash =
         directory.as_os_str().as_encoded_bytes().iter().fold(0x811c_9dc5_u32, |hash, byte| {
@@ -328,7 +331,8 @@ fn welcome(
     directory: &Path,
     user: &IdentityFlags,
 ) -> String {
-    // Only root can read the TLS key, so the suggested commands must run as root.
+    // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
+    // to run them as root.
     let whose = if user.tls_key.is_some() { ", as root" } else { "" };
     let elsewhere = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = elsewhere.into_iter().chain(user.flag_values());

@@ -12,8 +12,9 @@ use crate::failure::Failure;
 /// Same value as `OOMScoreAdjust` in the packaged systemd units.
 const DAEMON_OOM_SCORE: &str = "-900";
 
-/// Makes the OOM killer prefer other processes to a daemon. Tasks can exhaust the host's memory through
-/// unaccounted allocations, such as netlink socket queues. Keeps a value that an operator has set.
+/// Lowers `oom_score_adj` if this process is a daemon, so that the OOM killer picks other processes first. This matters
+/// because tasks can exhaust the host's memory with allocations that their cgroup limit does not cover, such as netlink
+/// socket queues. Does nothing if an operator has already set a score.
 pub(crate) fn lower_oom_score(command: &Command) {
     if !matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_)) {
         return;

@@ -5,8 +5,9 @@ use std::fmt::Display;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Prints a repair report. Fails if the store is damaged and was not replaced, so that scripts notice. The error
-/// suggests `--yes`, unless `instead` gives other advice.
+/// Prints the report of a store check or repair. Returns an error if the store is damaged (not `sound`) and was not
+/// `replaced` by a repaired store, so that scripts get a non-zero exit code. The error's hint is `instead` if given,
+/// and otherwise suggests `--yes`.
 pub(crate) fn print(
     report: &impl Display,
     sound: bool,

@@ -45,7 +45,8 @@ mod tests {
                 let expected = format!("MEZZO_MASTER_{}", name.to_uppercase().replace('-', "_"));
                 let variable = flag.get_env().map(|variable| variable.to_string_lossy());
                 assert_eq!(variable.as_deref(), Some(expected.as_str()), "--{name}");
-                // A variable is a single string, so lists need a separator.
+                // An environment variable holds a single string, so a repeatable flag needs a delimiter to take several
+                // values from it.
                 let is_list = matches!(flag.get_action(), clap::ArgAction::Append);
                 assert!(!is_list || flag.get_value_delimiter().is_some(), "--{name}");
                 count += 1;

@@ -58,7 +58,8 @@ impl Row for StatusRow {
     fn cells(&self) -> Vec<String> {
         let reason = match self.reason {
             Some(reason) => reason.trim_start_matches("REASON_"),
-            // As in Mesos, the final status of a task that its health check killed has no reason.
+            // When a failed health check kills a task, the final status has no `reason` field, as in Mesos. Supply a
+            // reason for display.
             None if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
                 "health check failed"
             }

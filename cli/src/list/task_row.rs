@@ -37,7 +37,8 @@ pub(crate) struct TaskRow {
     ports: String,
     /// Latest result of the health check, if any.
     healthy: Option<bool>,
-    /// Latest result of the check: the exit code, the HTTP status, or whether TCP connected.
+    /// Latest result of the task's Mesos `CheckInfo` check, which is separate from the health check: the exit code, the
+    /// HTTP status, or whether TCP connected.
     check: Option<String>,
     /// Time at which the state was entered.
     since: Option<f64>,
@@ -113,7 +114,8 @@ impl TaskRow {
         }
     }
 
-    /// Builds one row for all tasks of a framework that wait for an offer.
+    /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer. `obstacle`
+    /// says why they wait.
     pub(crate) fn waiting(info: &FrameworkInfo, waiting: &Waiting, obstacle: String) -> Self {
         let Waiting { count, demand } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
@@ -140,8 +142,8 @@ impl TaskRow {
         (over, &self.task_id, &self.framework_id)
     }
 
-    /// Formats the health (`healthy`, `unhealthy` or, before the first result, `starting`), followed by the result of the
-    /// task's general check.
+    /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result, `starting`. Appends
+    /// the result of the task's `CheckInfo` check, a separate Mesos check that only reports and never kills the task.
     fn health(&self) -> String {
         let health = match self.healthy {
             Some(true) => Some("healthy"),

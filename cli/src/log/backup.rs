@@ -23,8 +23,8 @@ impl Unfinished {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
         let temporary = path.with_file_name(name);
-        // Anyone who reads a backup can impersonate the master, so the file must be private. Remove a file left by an
-        // earlier run, because other users may be able to read it.
+        // A backup contains secrets that allow impersonating the master, so only its owner may read it. Mode 0600
+        // applies only to a newly created file, so first remove any leftover file of the same name.
         let _ = fs::remove_file(&temporary);
         let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
         let file = file.map_err(|error| failed(&temporary, &error))?;

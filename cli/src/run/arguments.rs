@@ -116,8 +116,8 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
-    /// Returns the framework's user, which is the default user of its tasks. With `--image`, returns root. That default
-    /// applies only if neither `--user` nor the image names a user.
+    /// Returns the user for the `FrameworkInfo`. Tasks run as this user unless `--user` or their image names a user.
+    /// With `--image` the result is root, so that an image without a user runs as root.
     pub(crate) fn user(&self) -> Result<String, Failure> {
         if self.container.image.is_some() {
             return Ok("root".to_owned());

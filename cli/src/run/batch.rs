@@ -131,7 +131,8 @@ impl Batch {
             .all(|entry| matches!(entry.phase, Phase::Alive { running: true } | Phase::Over))
     }
 
-    /// Puts as many waiting tasks on the offer as fit.
+    /// Assigns waiting tasks to the offer until its resources run out. Marks those tasks as launched and returns them,
+    /// for the caller to send to the master.
     pub(crate) fn place(&mut self, offer: &Offer) -> Vec<TaskInfo> {
         let mut room = OfferCapacity::of(offer);
         let mut placed = Vec::new();
@@ -172,7 +173,8 @@ impl Batch {
         }
         entry.on_agent |= status.source.is_some_and(|source| source != Source::Master as i32);
         entry.last = Some(super::ending::with_program_name(&entry.task, status));
-        // TASK_UNKNOWN means that the master no longer knows the agent, so the task will not return.
+        // Treat TASK_UNKNOWN as terminal: the master no longer knows the task's agent, so no further updates are
+        // expected.
         if is_terminal(state) || state == TaskState::TaskUnknown {
             entry.phase = Phase::Over;
             self.unfinished -= 1;

@@ -46,7 +46,8 @@ pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus 
 /// Returns a short message without memory statistics, if the task was killed at its memory limit.
 fn out_of_memory_message(status: &TaskStatus) -> Option<String> {
     let (limit, _) = status.message().strip_prefix(OUT_OF_MEMORY)?.split_once(' ')?;
-    // A task without a limit is killed when the machine runs out of memory.
+    // A task without a memory limit can be OOM-killed too, when the machine runs out of memory. The status message then
+    // has no number as the limit, and the hint to raise the limit would be wrong.
     let has_limit = limit.starts_with(|c: char| c.is_ascii_digit());
     (has_limit && status.reason() == Reason::ContainerLimitationMemory).then(|| {
         format!(

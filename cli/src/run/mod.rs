@@ -48,7 +48,8 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])
         .hostname(hostname());
-    // Accept offers from agents with GPUs only if the tasks need GPUs.
+    // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
+    // the tasks need GPUs.
     let framework = match arguments.gpus {
         0 => framework,
         _ => framework.capability(Capability::GpuResources),

@@ -33,7 +33,8 @@ const FAILURES_SHOWN: usize = 10;
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Duration of the decline filter for offers that are no longer needed. REVIVE clears the filter.
+/// Time for which the master is asked not to repeat a declined offer once no task is waiting. A REVIVE call ends this
+/// period early.
 const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
@@ -41,7 +42,8 @@ pub(crate) struct Runner<'r> {
     arguments: &'r RunArguments,
     /// The framework description that this run sends to the master.
     framework: Framework,
-    /// True while the labels of the framework on the master hold the number of tasks that wait for an offer.
+    /// True if this run has published its number of waiting tasks in the framework's labels, for `mezzo ps`, and has
+    /// not yet removed those labels.
     is_waiting_told: bool,
     calls: Calls,
     events: Events,
@@ -120,7 +122,7 @@ impl<'r> Runner<'r> {
                 return Ok(Over::Finished);
             }
             let far = Instant::now() + EXPLAIN_AGAIN;
-            // All arms are cancel-safe: a cancelled arm consumes nothing.
+            // All arms are cancel-safe: no event or signal is lost when another arm completes first.
             tokio::select! {
                 event = self.events.next() => self.handle(event).await?,
                 signal = self.interrupts.next() => {
@@ -197,7 +199,8 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Reconciles the launched tasks and repeats pending kills after each subscription.
+    /// Runs after each (re)subscription to the master, to make up for lost messages. Reconciles the launched tasks and,
+    /// if they are being killed, sends the kill requests again.
     async fn catch_up(&mut self) {
         let launched = self.batch.launched();
         if !launched.is_empty() {
@@ -264,7 +267,8 @@ impl<'r> Runner<'r> {
                 self.batch.task(at).id()
             )),
             Transition::Over(at) => {
-                // A task that was never seen running may still have written output.
+                // A task can end without a TASK_RUNNING update, which normally starts the output streaming. It may
+                // still have written output, so start the streaming here too.
                 self.show_output(at);
             }
         }

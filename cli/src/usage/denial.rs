@@ -26,7 +26,7 @@ pub(crate) struct Refusal {
     port: Option<u32>,
     /// Device type (`c` for character, `b` for block), with the major and minor number.
     device: Option<String>,
-    /// Requested access: any of `r`, `w` and `m`.
+    /// Requested access to the device: any of `r` (read), `w` (write) and `m` (mknod).
     access: Option<String>,
 }
 

@@ -58,8 +58,8 @@ impl Figures {
         place: &AgentRef,
     ) -> Self {
         let statistics = now.statistics.clone().unwrap_or_default();
-        // Ignore the earlier measurement if it is from another container with the same task id, because each
-        // container's counters start at zero.
+        // Rates are computed from two measurements of the same container. Ignore `before` if it is from an earlier
+        // container with the same task id, because the new container's counters started again at zero.
         let earlier = before.filter(|before| before.container_id == now.container_id);
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);

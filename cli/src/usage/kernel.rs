@@ -27,10 +27,11 @@ pub(crate) struct Kernel {
     tcp_rtt_mean_us: Option<u64>,
     on_cpu_seconds: Option<f64>,
     run_queue_delay_seconds: Option<f64>,
-    /// Median and 99th percentile of the run-queue delay, rounded up to 1.024 µs times a power of two.
+    /// Median and 99th percentile of the time that the task's threads waited for a CPU. Each value is the upper bound
+    /// of a histogram bucket; the bounds are 1.024 µs times a power of two.
     run_queue_delay_p50_ns: Option<u64>,
     run_queue_delay_p99_ns: Option<u64>,
-    /// The 99th percentile since the earlier measurement.
+    /// The 99th percentile of the run-queue delay, counting only the time since the previous measurement.
     latest_run_queue_delay_p99_ns: Option<u64>,
     voluntary_switches: Option<u64>,
     involuntary_switches: Option<u64>,

@@ -39,7 +39,7 @@ pub(crate) struct Sample {
     pub(crate) silent: Vec<String>,
     /// First error that an agent returned, if any.
     refusal: Option<String>,
-    /// Number of agents on which at least one eBPF feature is off.
+    /// Number of agents whose statistics are incomplete, because at least one of their eBPF features is off.
     pub(crate) partial: usize,
     /// True from the second poll on, when rates are known.
     pub(crate) compared: bool,

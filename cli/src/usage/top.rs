@@ -53,7 +53,8 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let mut left = arguments.count;
     loop {
         let mut seen = tokio::select! {
-            // Both arms are cancel-safe: a cancelled poll is no longer needed.
+            // Both arms are cancel-safe. An interrupt cancels the poll, which is harmless because the command then
+            // exits.
             seen = poller.poll(&master, arguments.agent.as_deref()) => seen?,
             _ = interrupts.next() => return Ok(()),
         };

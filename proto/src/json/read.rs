@@ -133,7 +133,7 @@ pub(super) fn repeated<T: ReadValue>(
 ) -> Result<(), JsonError> {
     slot.clear();
     let Json::Array(values) = value else {
-        // A single value counts as a one-element list.
+        // The JSON has a single value instead of an array. Accept it as a list with one element.
         at.element::<T>()?;
         slot.reserve_exact(1);
         slot.push(T::read(value, at)?);

@@ -364,7 +364,7 @@ mod writing {
             to_string(&info),
             r#"{"user":"u","name":"n","failover_timeout":0.0,"checkpoint":false}"#
         );
-        // `type` is required and defaults to its first value.
+        // `Image.type` is a required field, so it is always written. Its default is the first value of its enum, APPC.
         assert_eq!(to_string(&v1::Image::default()), r#"{"type":"APPC","cached":true}"#);
         assert_eq!(to_string(&environment::Variable::default()), r#"{"name":"","type":"VALUE"}"#);
     }
@@ -437,7 +437,7 @@ fn rejects_message_above_memory_limit() {
         format!(r#"{{"x":[{}0]}}"#, "0,".repeat(limit / size_of::<super::tree::Json<'_>>()));
     let error = from_slice::<crate::v1::scheduler::Call>(ignored.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
-    // JSON nested in a string does not bypass the limit.
+    // A string in a numeric field is itself parsed as JSON. A huge array inside such a string must be rejected too.
     let error = from_slice::<crate::v1::scheduler::Call>(
         format!(
             r#"{{"accept":{{"filters":{{"refuse_seconds":"[{}0]"}}}}}}"#,

@@ -1,8 +1,8 @@
 //! A JSON tree that borrows from the input where possible.
 //!
-//! serde_json does the parsing and limits the nesting depth. Unlike `serde_json::Value`, the tree
-//! preserves the order and duplicates of keys. Its memory is also bounded, because two characters
-//! of input can create a list element.
+//! serde_json does the parsing and limits the nesting depth. Unlike `serde_json::Value`, the tree preserves the order
+//! and duplicates of keys. The tree also has a memory limit, because it can be far larger than its input: just two
+//! characters (`0,`) create a whole list element.
 
 use std::borrow::Cow;
 use std::cell::Cell;

@@ -13,7 +13,8 @@ use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
-/// Identifies an update in flight, so that it can be discarded if the agent refuses it.
+/// Identifies a status update whose UPDATE call awaits a response. If the agent refuses the call, the SDK uses the uuid
+/// to remove the update from the list of updates to resend.
 #[derive(Debug)]
 pub(crate) struct Update {
     pub(crate) uuid: prost::bytes::Bytes,

@@ -67,7 +67,8 @@ pub(crate) struct Connection {
     pub(crate) identity: Identity,
     pub(crate) ledger: Ledger,
     pub(crate) backoff: Backoff,
-    /// Time to wait for the agent to return. `None` means shut down immediately.
+    /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the executor shuts down
+    /// without trying.
     pub(crate) recovery_timeout: Option<Duration>,
     pub(crate) commands: mpsc::Receiver<Command<Api>>,
     pub(crate) events: mpsc::Sender<Result<ExecutorEvent, Ended>>,
@@ -206,8 +207,8 @@ impl Connection {
         self.while_disconnected(async { events.send(shutdown).await.ok() }).await.flatten()
     }
 
-    /// Emits `Disconnected` and waits until the event queue is half empty. Returns `None` if the
-    /// event stream was dropped.
+    /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
+    /// not overflow it at once. Returns `None` if the application dropped `ExecutorEvents`.
     async fn announce(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
         let told = self
@@ -259,7 +260,7 @@ impl Connection {
             tokio::select! {
                 outcome = &mut work => return Some(outcome),
                 () = events.closed() => return None,
-                // Cancel-safe. This branch is disabled once all senders are dropped.
+                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which disables this branch.
                 Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }

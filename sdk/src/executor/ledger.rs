@@ -49,7 +49,8 @@ impl Ledger {
         room
     }
 
-    /// Forgets an acknowledged update and its task.
+    /// Removes an update that the agent has acknowledged. Also removes its task, because a task counts as acknowledged
+    /// once any of its updates is.
     pub(crate) fn acknowledged(&self, task: &v1::TaskId, uuid: &Bytes) {
         let mut entries = self.entries();
         entries.tasks.remove(&task.value);
@@ -97,7 +98,8 @@ impl Ledger {
 }
 
 impl Entries {
-    /// Removes an update. The agent acknowledges in order, so the linear search ends early.
+    /// Removes the update with this `uuid`. The linear search is cheap: the agent acknowledges the oldest updates
+    /// first, and those are at the front.
     fn forget(&mut self, uuid: &Bytes) {
         let position =
             self.updates.iter().position(|entry| entry.status.uuid.as_ref() == Some(uuid));

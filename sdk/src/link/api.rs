@@ -40,7 +40,7 @@ pub(crate) trait Api: Send + Sync + Sized + 'static {
 
     type Call: Message + JsonMessage + Clone + Send + Sync + 'static;
     type Event: Message + JsonMessage + Send + Sync + 'static;
-    /// The gRPC envelope of a call.
+    /// The gRPC message that carries a call and its sequence number.
     type Request: Send + 'static;
     type Response: Send + 'static;
     /// Context that the client keeps for a call until the response arrives.

@@ -18,16 +18,16 @@ use crate::v1::master::{Call, call};
 /// Timeout for a subscription. It is long because a master answers only after its log has committed the subscription.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Timeout for a subscription if there are other servers to try. It is shorter, so that a hung server delays the search
-/// less.
+/// Replaces `SUBSCRIBE_TIMEOUT` if there are several servers to try. It is shorter, so that the client soon moves on
+/// from a hung server to the next.
 const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 
-/// Time limit for checking that a newly announced leader in ZooKeeper answers calls. Also the delay before the next
-/// check.
+/// Timeout for checking that a master that ZooKeeper announces as the new leader answers calls. After a failed check,
+/// this is also the delay before the next check.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Disables the pauses between attempts to find the leading master, because the scheduler and executor connections have
-/// their own backoff.
+/// Zero delays for the leader search's built-in backoff. The scheduler and executor apply their own backoff between
+/// attempts to connect.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 
 /// The reason why one server did not accept the subscription.
@@ -56,8 +56,8 @@ pub(crate) struct Finder {
     likeliest: Option<Address>,
     /// The server that accepted the subscription.
     subscribed: Option<Address>,
-    /// The last master that answered with a redirect, and so is not the leader. It is ignored if ZooKeeper names it as
-    /// the new leader.
+    /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper announces this master as
+    /// the new leader, the client assumes that ZooKeeper is out of date and keeps its current connection.
     doubted: Option<Address>,
 }
 
@@ -117,14 +117,15 @@ impl Finder {
         self.search.lost(true);
     }
 
-    /// Waits until ZooKeeper announces a new leader and that leader responds. This detects a hung
-    /// master, which sends nothing but keeps its connections open. Cancel-safe.
+    /// Waits until ZooKeeper announces a new leader and that leader responds. This lets the client leave a former
+    /// leader that hangs: such a master keeps its connections open, so no connection error occurs. Cancel-safe.
     pub(crate) async fn moved(&self) {
         loop {
             let named = self.detector.moved(self.subscribed.as_ref(), self.doubted.as_ref()).await;
-            // ZooKeeper may name a master that is not the leader, so check below that this master answers calls.
+            // ZooKeeper's data may be stale, so the code below checks that the announced master really is the leader.
             let named = self.detector.target(&named);
-            // Skip the probe over HTTP: Mesos masters do not support gRPC.
+            // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master may be a Mesos
+            // master, which has no gRPC.
             let is_asked = Encoding::of(self.transport).is_none();
             if !is_asked || timeout(SUCCESSOR_TIMEOUT, leads(&named)).await == Ok(true) {
                 return;
@@ -185,7 +186,7 @@ impl Finder {
     }
 }
 
-/// Returns whether the master is the leader, by checking that it answers a call.
+/// Returns whether the master is the leader. Sends GET_HEALTH over gRPC, which only the leader answers successfully.
 async fn leads(master: &Target) -> bool {
     let Ok(channel) = master.connect().await else { return false };
     let call = Call { r#type: Some(call::Type::GetHealth as i32), ..Call::default() };

@@ -13,20 +13,21 @@ use crate::endpoint::Target;
 use crate::error::ConnectError;
 use crate::http_api::{Encoding, Peer, Records, RecordsError, Reply, Sender, send};
 
-/// The header that ties calls to their subscription. Agents do not send it.
+/// The header with the id of a subscription. A master sets it in its response to SUBSCRIBE, and the client repeats it
+/// in every later call. Agents do not use this header.
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 
-/// A call that takes longer than this counts as lost.
+/// Timeout for the response to a call. When it expires, the SDK treats the connection as lost.
 const CALL_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// Time to wait for pending responses after the event stream ends. The response to TEARDOWN races
-/// with the end of the stream.
+/// Time to wait for the responses to pending calls after the event stream ends. For example, TEARDOWN ends the stream,
+/// and its response may arrive slightly later on the separate connection for calls.
 const LINGER: Duration = Duration::from_secs(2);
 
 pub(super) struct Incoming<A: Api> {
     records: Records<A::Event>,
     outcomes: mpsc::Receiver<Outcome>,
-    /// Deadline for pending responses, set when the event stream ends.
+    /// Time at which to stop waiting for the responses to pending calls. `None` until the event stream ends.
     closing: Option<Instant>,
 }
 

@@ -40,7 +40,8 @@ struct Pending<A: Api> {
 /// The result of [`Session::step`].
 pub(crate) enum Step<A: Api> {
     Event(A::Event),
-    /// The server answered a call for which the SDK kept context, an [`Api::Note`], so that it can act on the result.
+    /// The server answered a call whose result the SDK itself must act on, such as TEARDOWN. `note` is the
+    /// [`Api::Note`] that was saved when the call was sent.
     Answered {
         note: A::Note,
         accepted: bool,

@@ -44,8 +44,8 @@ impl Calls {
         &self.framework_id
     }
 
-    /// Launches tasks on an offer. Unused resources may be offered again immediately. If `tasks` is
-    /// empty, declines the offer with the default filter.
+    /// Launches tasks on an offer. Unused resources may be offered again immediately. If `tasks` is empty, declines the
+    /// offer for the master's default refusal time of 5 s.
     pub async fn launch(
         &self,
         offer: &v1::Offer,
@@ -62,8 +62,8 @@ impl Calls {
         self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
     }
 
-    /// Applies operations to offers, which must all be from one agent. Unused resources are not
-    /// offered to this framework again for `refuse` (the master's default is 5 s).
+    /// Applies operations to offers, which must all be from one agent. The master does not offer the unused resources
+    /// to this framework again for the duration `refuse` (default: 5 s).
     pub async fn accept(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -78,8 +78,8 @@ impl Calls {
         .await
     }
 
-    /// Declines offers. Their resources are not offered to this framework again for `refuse` (the
-    /// master's default is 5 s).
+    /// Declines offers. The master does not offer their resources to this framework again for the duration `refuse`
+    /// (default: 5 s).
     pub async fn decline(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -140,8 +140,8 @@ impl Calls {
         }
     }
 
-    /// Queues a call without waiting for the response. Drops the call if the subscription has
-    /// ended. Cancel-safe: the call is queued after the last await.
+    /// Queues a call without waiting for the response. Drops the call if the subscription has ended. Cancel-safe: if
+    /// the future is dropped before it completes, the call has not been queued.
     pub(crate) async fn queue(&self, mut call: Call) {
         let name = name_of(&call);
         call.framework_id = Some(self.framework_id.clone());
@@ -190,8 +190,8 @@ impl Calls {
         .await
     }
 
-    /// Agrees to release resources for maintenance. The framework itself must release them in time. The master does not
-    /// repeat the request within the duration `refuse`.
+    /// Accepts inverse offers, which are the master's requests to release resources before maintenance. The framework
+    /// must then release the resources itself. The master does not repeat the request within the duration `refuse`.
     pub async fn accept_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -208,8 +208,8 @@ impl Calls {
         .await
     }
 
-    /// Declines to release resources. The maintenance may happen anyway. The master does not repeat the request within
-    /// the duration `refuse`.
+    /// Declines inverse offers, which are the master's requests to release resources before maintenance. The
+    /// maintenance may happen anyway. The master does not repeat the request within the duration `refuse`.
     pub async fn decline_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,

@@ -159,8 +159,8 @@ impl Connection {
         }
     }
 
-    /// Emits `Disconnected` and waits until the event queue is half empty. Returns `None` if the
-    /// event stream was dropped.
+    /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
+    /// not overflow it at once. Returns `None` if the application dropped `Events`.
     async fn announce(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
         let told = self
@@ -205,7 +205,7 @@ impl Connection {
             tokio::select! {
                 outcome = &mut work => return Some(outcome),
                 () = events.closed() => return None,
-                // Cancel-safe. This branch is disabled once all senders are dropped.
+                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which disables this branch.
                 Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }

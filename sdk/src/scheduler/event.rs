@@ -37,7 +37,7 @@ pub enum Event {
         /// The payload.
         data: Vec<u8>,
     },
-    /// An agent was removed or, with an executor id, an executor ended.
+    /// An executor ended (if `executor_id` is set), or an agent was removed (if it is not).
     Failure {
         /// The removed agent, or the executor's agent.
         agent_id: Option<v1::AgentId>,
@@ -55,7 +55,8 @@ pub enum Event {
     },
 }
 
-/// A decoded event from the master. Only `Event` is passed on as it is; the SDK handles the other variants itself.
+/// A decoded event from the master. The application receives only the contents of the `Event` variant; the SDK handles
+/// the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
 pub(crate) enum Received {
     Event(Event),

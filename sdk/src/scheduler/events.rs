@@ -67,8 +67,9 @@ impl Events {
             return Err(ended.clone());
         }
         if let Some(call) = &self.pending_ack {
-            // Do not wait for the master's response: if the acknowledgement is lost, the agent resends the update. This
-            // future may be dropped while it waits for room in the queue, so clear `pending_ack` only afterwards.
+            // Queue the acknowledgement without waiting for the master's response: if it is lost, the agent resends the
+            // update. Clear `pending_ack` only after queuing, because this future may be dropped while it waits for
+            // room in the queue.
             self.calls.queue(call.clone()).await;
             self.pending_ack = None;
         }
@@ -111,8 +112,10 @@ impl Events {
         self.reconciled = self.reconciliation.is_none();
     }
 
-    /// Sends the pending automatic acknowledgement, if any, and waits until the master accepts it.
-    /// Call this before a scheduler exits without tearing down its framework.
+    /// Acknowledges the most recently returned status update now, and waits until the master accepts the
+    /// acknowledgement. Automatic acknowledgement otherwise happens only in the next call of `next`, so call this
+    /// before a scheduler exits without tearing down its framework. Does nothing if no automatic acknowledgement is
+    /// pending.
     ///
     /// # Errors
     /// [`CallError`]. The framework's next scheduler then receives the update again.
@@ -131,8 +134,8 @@ impl Events {
         explicit.into_iter().chain(implicit).min()
     }
 
-    /// Sends the reconciliation requests that are due. Cancellation may repeat a request, which is
-    /// harmless.
+    /// Sends the reconciliation requests that are due. If this future is dropped midway, the next call may send a
+    /// request again, which is harmless.
     async fn ask(&mut self) {
         let now = Instant::now();
         if let Some(explicit) = self.reconciliation.as_mut().filter(|asked| asked.due() <= now) {

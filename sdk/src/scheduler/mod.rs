@@ -44,8 +44,9 @@ pub use crate::scheduler::events::Events;
 /// Capacity of the queue of calls to the connection task. A caller waits while the queue is full.
 const COMMAND_QUEUE: usize = 256;
 
-/// Default capacity of the event queue; 8192 updates are about 4 MiB. An overflow drops the
-/// connection, which bounds memory use. The unacknowledged updates are resent.
+/// Default capacity of the queue of events that the application has not read yet; 8192 status updates take about 4 MiB.
+/// If the queue overflows, the SDK disconnects instead of buffering more. The missed updates arrive after the
+/// reconnection, because unacknowledged updates are resent.
 const EVENT_QUEUE: usize = 8192;
 
 /// Selects how status updates are acknowledged. The agent resends an update until it is

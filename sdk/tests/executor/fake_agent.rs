@@ -46,7 +46,8 @@ type Unanswered = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 #[derive(Clone)]
 struct Service {
     sessions: mpsc::Sender<Session>,
-    /// The single HTTP subscription. Executor calls carry no stream id.
+    /// The current HTTP subscription. There can be only one, because executor calls carry no stream id that could tell
+    /// several apart.
     stream: Arc<Mutex<Option<Stream>>>,
     sequence: Arc<AtomicU64>,
 }

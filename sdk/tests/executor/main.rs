@@ -51,7 +51,8 @@ async fn launched(events: &mut ExecutorEvents) -> String {
     }
 }
 
-/// Sends an update, accepts it on the agent, and returns the status that the agent received.
+/// Sends an update from the executor and has the fake agent answer it with 202. Returns the status that the agent
+/// received.
 async fn update(
     calls: &ExecutorCalls,
     session: &mut Session,
@@ -123,7 +124,8 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         assert_eq!(Vec::from_iter(tasks), ["b"]);
         let told = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
         assert_eq!(Vec::from_iter(told), [&second, &third]);
-        // An update made while subscribing is sent afterwards.
+        // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it once the executor is
+        // subscribed.
         calls.update(status("b", TaskState::TaskFinished)).await.expect("kept");
         session.subscribed(seq).await;
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Subscribed { .. })));

@@ -163,7 +163,8 @@ async fn acknowledges_update_when_next_event_is_requested() {
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
         settled.expect("taken");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [2; 16]);
-        // A second `settle` sends nothing: the next call on the wire is REVIVE.
+        // No acknowledgement is pending any more, so a second `settle` must send nothing. To prove that, send REVIVE
+        // and check that it is the next call that the master receives.
         events.settle().await.expect("nothing to do");
         let (revived, _) =
             tokio::join!(calls.revive(Vec::new()), session.expect(call::Type::Revive));
@@ -222,8 +223,8 @@ async fn resubscribes_with_same_framework_id() {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
-        // The connection breaks before this update is acknowledged. The acknowledgement may be lost, and the update is
-        // sent again.
+        // The connection will break before the SDK acknowledges this update. Losing that acknowledgement is harmless,
+        // because an unacknowledged update is sent again.
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         update(events.next().await);
 
@@ -321,7 +322,8 @@ async fn dropping_the_events_closes_the_stream() {
         let (calls, events, mut session) = subscribe(&mut master, new).await;
         drop(events);
         assert!(session.try_next_call().await.is_none());
-        // Either error is valid, depending on how far the shutdown has progressed.
+        // Dropping `events` stops the SDK's connection in the background. Either error is valid, depending on how far
+        // that has progressed.
         let error = calls.revive(Vec::new()).await.expect_err("nobody there");
         assert!(
             matches!(error, CallError::Ended { .. } | CallError::Disconnected { .. }),
@@ -336,7 +338,8 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport).event_queue(4);
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
-        // Send one more update than the event queue holds, while the application waits for the answer to a call.
+        // Overflow the SDK's event queue: send five updates to a queue of four. The application reads no events
+        // meanwhile, because it waits for the answer to SUPPRESS.
         let (unanswered, ()) = tokio::join!(calls.suppress(Vec::new()), async {
             session.next_call().await;
             for n in 1..=5 {

@@ -1,4 +1,5 @@
-//! The agent's image store. These calls are Mezzo extensions that require gRPC, and the permission `prune_images`.
+//! Calls that manage the container images stored on an agent. They are Mezzo extensions: they require gRPC, and the
+//! caller needs the permission `prune_images`.
 
 use mezzo_access::AuthChannel;
 
@@ -19,8 +20,8 @@ impl Agent {
         Ok(answer.map_err(|status| self.failed("ListImages", status))?.into_inner().images)
     }
 
-    /// Pulls the current version of an image and returns its digest. `progress` gets a sentence about twice a second while
-    /// the pull advances. Dropping the future cancels the pull.
+    /// Pulls the current version of an image and returns its digest. While the pull advances, calls `progress` with a
+    /// human-readable status message about twice a second. Dropping the future cancels the pull.
     ///
     /// # Errors
     /// [`OperatorError`] with the reason why the agent could not pull the image.

@@ -31,14 +31,15 @@ impl Master {
                 let token = self.agent_token(id).await?;
                 self.identity.with_auth_header(AuthHeader::from(token))
             }
-            // Presenting a client certificate is safe, because the agent does not learn its private key.
+            // The identity has no password or token that the agent could steal, so use it unchanged. A TLS client
+            // certificate is safe to present, because the agent does not learn its private key.
             None => self.identity.clone(),
         };
         Ok(Agent::connect_any(&identity, &agent_addresses(agent)).await?)
     }
 
-    /// Requests a token for the agent. Returns `None` if the masters do not authenticate this
-    /// caller.
+    /// Requests a short-lived token from the leading master, with which this client authenticates to the agent. Returns
+    /// `None` if the masters do not authenticate this client.
     async fn agent_token(
         &self,
         agent_id: v1::AgentId,

@@ -67,7 +67,8 @@ impl Master {
         .await
     }
 
-    /// Removes the innermost reservation from resources on an agent.
+    /// Unreserves resources on an agent. If they have a stack of refined reservations, removes only the last
+    /// reservation.
     pub async fn unreserve_resources(
         &self,
         agent_id: v1::AgentId,

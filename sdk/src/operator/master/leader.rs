@@ -14,7 +14,8 @@ use crate::error::ConnectError;
 use crate::link::leader_of;
 use crate::v1::master::operator_client::OperatorClient;
 
-/// Disables pauses between attempts, because a call is tried only once at each master.
+/// Zero delays for the leader search's built-in backoff. No backoff is needed, because a call is tried only once at
+/// each master.
 const NO_PAUSES: Pauses =
     Pauses { first: std::time::Duration::ZERO, longest: std::time::Duration::ZERO };
 

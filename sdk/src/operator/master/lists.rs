@@ -9,8 +9,8 @@ use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, Response, call};
 
 impl Master {
-    /// Requests a list and merges its chunks. Falls back to a single response over HTTP and for
-    /// older masters.
+    /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into one response. Uses an
+    /// ordinary non-streaming call over HTTP, or if the master is too old to stream lists.
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else { return self.ask(query).await };
         let call = Call { r#type: Some(query as i32), ..Default::default() };

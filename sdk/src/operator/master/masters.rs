@@ -1,4 +1,5 @@
-//! Membership, leadership transfer and backups. Mezzo extensions that require gRPC.
+//! Calls that list and remove masters, transfer leadership and take backups. They are Mezzo extensions that require
+//! gRPC.
 
 use mezzo_access::AuthChannel;
 use tonic::{Response, Status, Streaming};
@@ -43,7 +44,8 @@ impl Master {
         self.ask_of_masters("HandOver", ask).await.map(drop)
     }
 
-    /// Streams a snapshot of the registry, in the format that `mezzo log restore` reads.
+    /// Streams a snapshot of the registry (the masters' replicated state), in the format that `mezzo log restore`
+    /// reads.
     pub async fn backup(&self) -> Result<BackupReader, OperatorError> {
         let ask =
             async |mut client: MastersClient<AuthChannel>| client.backup(BackupRequest {}).await;
