@@ -1,5 +1,5 @@
-//! Resource usage of processes, from `/proc`. These counters do not depend on other load on the
-//! machine.
+//! Reads the resource usage of processes from `/proc`. Unlike elapsed time, figures such as CPU time and memory are
+//! largely independent of other load on the machine.
 
 use std::fs;
 

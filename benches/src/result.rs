@@ -35,7 +35,8 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// Computes the baseline from interleaved samples, one pair per round.
+    /// Computes the baseline from Mezzo's samples (`ours`) and the reference's samples (`theirs`). Samples with the
+    /// same index were measured in the same round.
     ///
     /// # Panics
     /// If there are no samples.

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::counters;
 
-/// System calls that wait for the disk. The store uses `fdatasync`.
+/// Tracepoints of the system calls that flush data to disk. Mezzo's on-disk store uses `fdatasync`.
 pub const SYNCS: &[&str] = &[
     "syscalls/sys_enter_fsync",
     "syscalls/sys_enter_fdatasync",

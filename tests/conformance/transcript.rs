@@ -48,7 +48,7 @@ fn transcript(said: &[Said]) -> String {
                 let body = body.clone().map(|body| names.of("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
-                // Include only the bodies of errors; another test covers successful responses.
+                // Include the response body only for errors. Another test covers the bodies of successful responses.
                 let refused = code.starts_with(['4', '5']);
                 let answer =
                     if refused { format!(": {}", names.in_text(answer)) } else { String::new() };

@@ -47,7 +47,7 @@ pub(crate) fn unhex(text: &str) -> Vec<u8> {
 
 /// A message of the API that is tested here.
 trait Api: Required + JsonMessage + PartialEq + Debug {
-    /// The base name of the vector files.
+    /// The file name, without `.txt`, of this message's test cases under `vectors/`.
     const NAME: &str;
 
     /// Returns the value of the message's `type` field, if it has that field.

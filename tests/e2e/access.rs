@@ -319,7 +319,8 @@ fn masters_authenticate_each_other() {
     let weights = masters.mezzo(&["weights", "list", &ops]).expect("mezzo should run");
     assert!(said(&weights).contains("2.5"), "{}", said(&weights));
 
-    // A valid credential of another principal does not allow replication calls.
+    // Only masters may call the replication service. The operator's valid credential gets PERMISSION_DENIED (7), and a
+    // wrong password gets UNAUTHENTICATED (16).
     let path = "/mezzo.replicated_log.v1.ReplicatedLog/Messages";
     let other = masters.address((leader + 1) % 3).to_owned();
     let grpc = ("Content-Type", "application/grpc");
@@ -428,7 +429,8 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     let greeted = cluster.mezzo(&greet).expect("mezzo should run");
     // The task's output comes from the agent, whose port is also encrypted.
     assert!(said(&greeted).contains("hello"), "{}{}", said(&greeted), cluster.logs());
-    // Only executors on the agent's own machine may use plaintext.
+    // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in for a remote
+    // client.
     let plain = format!("http://{}/api/v1/executor", cluster.agent_address());
     let post = ["--silent", "--include", "--header", "Content-Type: application/json", "--data"];
     for (from, answer) in [("127.0.0.1", "mesos-agent-executor"), ("127.0.0.2", "is encrypted")] {
@@ -528,7 +530,7 @@ fn rejects_master_with_agent_certificate() {
 fn tls_works_with_curl_and_openssl() {
     let certificates = Certificates::new();
     let mut masters = Masters::prepare(1).expect("the master should be set up");
-    // Clients without a certificate authenticate with a secret. Only `ops` may read flags and set weights.
+    // Clients without a certificate authenticate with a password. Only `ops` may read flags and set weights.
     let keys = Keys::new();
     let acls = r#"--acls={"permissive": false,
         "view_flags": [{"principals": {"values": ["ops"]}, "flags": {"type": "ANY"}}],

@@ -16,7 +16,8 @@ const LAUNCHES_PER_CALL: usize = 8;
 const DATA: usize = 2_800_000;
 const CPUS: f64 = 0.01;
 const MEM: f64 = 1.0;
-/// Limit on the agent's peak memory. About 100 MiB of it are for the tasks of one framework.
+/// Maximum peak memory that the test allows the agent, in KiB. It includes the roughly 100 MiB of tasks that the agent
+/// may queue for one framework.
 const PEAK_KIB_MAX: u64 = 512 << 10;
 
 /// Builds a task for an executor that never subscribes.
@@ -40,8 +41,8 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-/// Returns the number of tasks that fit in an offer. An offer may be small, because the resources of rejected tasks are
-/// offered again piece by piece.
+/// Returns the number of tasks that fit in an offer. The number may be small, because the master offers the resources
+/// of each rejected task again as soon as they are free.
 fn fitting(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let own = offer.resources.iter().filter(|resource| resource.name == name);

@@ -146,7 +146,7 @@ impl Operator for Spy {
     }
 }
 
-/// Starts a cluster that accepts the principals of `keys`, and [`TOKEN`].
+/// Starts a cluster whose master accepts the credentials in `keys` and the JWT [`TOKEN`].
 fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
     // A JWK set with one symmetric key, whose value is `secret`.
     keys.write("issuers", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);

@@ -60,7 +60,7 @@ fn meets_another_cluster(cluster: &mut Cluster) {
     cluster.wait("the agent to re-register", back).expect("the wait should succeed");
 }
 
-/// Changes the newest write-ahead log of the agent's records.
+/// Applies `change` to the bytes of the newest write-ahead log in the agent's store.
 fn damage(cluster: &Cluster, change: impl FnOnce(&mut Vec<u8>)) {
     damage_log(&cluster.agent_work_dir().join("meta"), change);
 }
@@ -168,7 +168,8 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    // ext4 reserves some blocks for directories, so the task must exhaust the inodes too.
+    // The task also uses up all inodes. Filling the data blocks is not enough, because ext4 keeps some blocks in
+    // reserve, so the agent could still create a sandbox directory.
     let fill = "cat /dev/zero > big; i=0; while true > $i; do i=$((i+1)); done; exit 9";
     let fills = probe.run(task("fills").shell(fill)).await;
     assert_eq!(fills.termination.and_then(|t| t.exit_code), Some(9), "{fills:?}");
@@ -241,7 +242,8 @@ async fn agent_recovers_from_exhausted_quota() {
     let (used_up, mut cluster) = looked.expect("the polling thread should not panic");
     used_up.expect("the quota should be exhausted");
 
-    // Regression test: kills waited for the store, so the task that filled the disk could not be killed.
+    // Regression test: the agent delayed a kill until it could write to its store. On a full disk, it therefore could
+    // not kill the task that had filled the disk.
     let init = doomed.container_status.and_then(|status| status.executor_pid);
     let process = format!("/proc/{}", init.expect("the task should have a pid"));
     let mut kill = cluster.mezzo_in_background(&["kill", "doomed"]).expect("mezzo should start");

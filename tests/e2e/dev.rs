@@ -104,7 +104,8 @@ fn dev_recovers_tasks_after_forced_exit() {
     assert!(end_of(&mut dev).expect("the process should exit").success());
 
     let (mut dev, address) = start();
-    // The agent registers after the cluster is ready.
+    // The restarted `mezzo dev` may report that it is ready before its agent has re-registered. So poll until the
+    // master lists the task again.
     let deadline = Instant::now() + patience(60);
     while !run(&address, &["ps"]).contains("stubborn") {
         assert!(Instant::now() < deadline, "timed out waiting for the task");
@@ -116,7 +117,8 @@ fn dev_recovers_tasks_after_forced_exit() {
     assert!(end_of(&mut dev).expect("the process should exit").success());
 }
 
-/// The variables that `mezzo dev --tls` prints give access, and a client without the certificate is rejected.
+/// A client can connect with the environment variables that `mezzo dev --tls` prints. A client without a certificate is
+/// rejected.
 #[test]
 fn dev_with_tls_requires_client_certificate() {
     let directory = tempfile::Builder::new()

@@ -9,7 +9,7 @@ use mezzo_tests::{Cluster, Disk, Options};
 
 use crate::framework::{Probe, task};
 
-/// Size of the small disks, in MiB. New launches need an eighth of it to be free.
+/// Size of the small test disks, in MiB. A daemon rejects new launches if less than an eighth of such a disk is free.
 pub(crate) const SMALL: u64 = 96;
 
 /// Returns a task command that runs until the file `go` exists in the cluster's directory.
@@ -70,7 +70,8 @@ async fn full_agent_disk_rejects_launches_until_freed() {
     full(cluster, &disk, address).await;
 }
 
-/// Regression test: the agent accepted launches without free inodes, until its store stalled.
+/// Regression test: the agent kept accepting launches after its disk had run out of inodes, until its store could no
+/// longer write.
 #[tokio::test]
 async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
@@ -127,7 +128,8 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));
     assert!(cluster.logs().contains(sentence), "{}", cluster.logs());
-    // Without its disk, the agent must not start with empty state, which would kill the tasks.
+    // While its disk is broken, the agent must refuse to start. If it started with empty state, it would kill the
+    // running tasks as unknown.
     let error =
         cluster.start_agent().expect_err("the agent should not start without its disk").to_string();
     assert!(error.contains("did not start"), "{error}");

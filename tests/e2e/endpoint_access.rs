@@ -19,7 +19,7 @@ const OPS: &str = "Basic b3BzOm8x";
 const GUEST: &str = "Basic Z3Vlc3Q6ZzE=";
 /// A token for the nonexistent executor `e` of framework `f` in container `c`, signed with HS256 and the key `secret`.
 const EXECUTOR: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.inxFfVFk1XnCI0rG2HF9XUDGjVwp-Yl8MHV3mbj_xzM";
-/// A marker contained in all data that a guest must not see.
+/// A string that the test puts in all data that the unauthorized principal `guest` must not see, to detect leaks.
 const MARK: &str = "marker";
 
 /// A master and an agent whose ACLs authorize only the principal `ops`. A task, a weight, a quota and a maintenance
@@ -31,7 +31,7 @@ struct Fixture {
     /// The flag that authenticates a CLI command as `ops`.
     as_ops: String,
     runner: Child,
-    /// Two frameworks to tear down: one through the v1 API, one through the legacy endpoint.
+    /// Ids of two frameworks that the test tears down: one through the v1 API, the other through `/teardown`.
     frameworks: [String; 2],
     task: String,
     agent: String,
@@ -136,7 +136,8 @@ impl Fixture {
         fixture
     }
 
-    /// Sends a request to the master as each of the three callers and returns the table row.
+    /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
+    /// outcomes as a row of the access table in `docs/security.md`.
     fn row(&self, shown: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
         self.row_at(self.masters.address(0), shown, method, path, kind, body)
     }
@@ -159,11 +160,11 @@ impl Fixture {
             headers.extend(who.map(|who| ("Authorization", who)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
-        // Executors can only authenticate with their tokens.
+        // The executor API accepts only executor tokens, so its authorized caller is an executor instead of `ops`.
         let is_of_executors =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
         let best = if is_of_executors { EXECUTOR } else { OPS };
-        // The authorized caller goes last, because its request may change the state.
+        // The authorized caller goes last, because its request succeeds and may change the cluster's state.
         let (nobody, guest, ops) = (ask(None), ask(Some(GUEST)), ask(Some(best)));
         assert!(ops.refusal.is_none(), "{shown}: {}", ops.text);
         let cell = |of: &Outcome| match &of.refusal {
@@ -208,8 +209,8 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     let text = match kind {
         Kind::Stream if answer.code == 200 => answer.chunk(),
         Kind::GrpcStream if by_status.is_none() => {
-            // Read more than ten bytes, to include the first event. The ten-byte response to SUBSCRIBE may arrive
-            // before that event.
+            // The stream may start with the ten-byte result of the SUBSCRIBE call. Read more than that, so that the
+            // first event is included.
             let mut events = Vec::new();
             while events.len() <= 10 {
                 events.extend(answer.chunk());
@@ -295,8 +296,8 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     orders
 }
 
-/// Returns the state-changing requests for Mesos' legacy endpoints. They reuse the bodies of the v1 calls in `orders`,
-/// which the test sends afterwards. The legacy requests therefore cause no additional changes.
+/// Returns the state-changing requests for Mesos' legacy endpoints. Their bodies come from the v1 calls in `orders`, so
+/// they change nothing beyond what those calls change later in the test.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn old_orders(
     fixture: &Fixture,

@@ -73,7 +73,7 @@ fn cli_shows_why_task_failed() {
 
     let script = "echo why it failed >&2; exit 4";
     let run = ["run", "--detach", "--name=loud", "--", "sh", "-c", script];
-    // Ignore the exit status: the task may end before the command sees it running.
+    // Ignore the exit status of `mezzo run --detach`: it may fail if the task ends before it is seen running.
     cluster.mezzo(&run).expect("mezzo should run");
     until(&mut cluster, &["logs", "loud"], "why it failed");
     until(&mut cluster, &["ps", "--all"], "exit 4");

@@ -123,7 +123,8 @@ impl Rig {
                             let operations = self.waiting.pop_front();
                             let operations = operations.map(|make| make(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
-                            // Decline unused offers until the next launch revives them.
+                            // If there is nothing to launch, decline the offer for an hour. The next launch sends
+                            // REVIVE to get offers again.
                             let idle = operations.is_empty();
                             let refuse = Duration::from_secs(if idle { 3600 } else { 0 });
                             let refuse = Some(refuse);

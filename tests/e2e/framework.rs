@@ -98,7 +98,7 @@ impl Probe {
     pub(crate) async fn until_seen(&mut self, what: &str, done: impl Fn() -> bool) {
         let run = async {
             while !done() {
-                // Cancel-safe: an event that was not taken comes with the next call.
+                // The timeout loses no event, because `events.next()` is cancel-safe.
                 let event = tokio::time::timeout(LOOK_EVERY, self.events.next()).await;
                 if let Ok(event) = event {
                     self.take(event.expect("the subscription should stay open")).await;

@@ -100,7 +100,8 @@ async fn check(ebpf: &str) {
     let (one, two) = (seen(&mut cluster, "one", "first"), seen(&mut cluster, "two", "first"));
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
     let none = seen(&mut cluster, "none", "first");
-    // Device access is only enforced with eBPF or the cgroup v1 devices controller.
+    // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller. Without either, every task
+    // can open both GPUs.
     let guarded = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
     if guarded {
         assert_eq!((&one.0, &two.0), (&one.1, &two.1));
@@ -143,8 +144,8 @@ async fn gpu_is_exclusive_to_one_task_without_ebpf() {
     check("off").await;
 }
 
-/// The master learns of a task's end before its container is destroyed. The next task must wait for the GPU instead of
-/// failing.
+/// The master offers a task's GPU again as soon as the task ends, possibly before the agent has destroyed the task's
+/// container. The next task must then wait for the GPU instead of failing.
 #[test]
 fn consecutive_tasks_reuse_gpus() {
     let mut cluster = cluster("auto");

@@ -76,7 +76,7 @@ async fn only_owning_task_can_bind_port() {
             (told >= times).then_some(())
         }
     };
-    // Expect four refusals: TCP and UDP, each over IPv4 and IPv6.
+    // Expect four denied binds in the agent's log: TCP and UDP, each over IPv4 and IPv6.
     cluster.wait("four refused binds to be logged", told(4)).expect("the wait should succeed");
     assert_eq!(probe.end_of("owner"), None);
 
@@ -89,7 +89,8 @@ async fn only_owning_task_can_bind_port() {
     cluster.wait("the port violation to be logged", told(1)).expect("the wait should succeed");
 }
 
-/// A task that binds in a loop never succeeds while the agent is stopped, dead or recovering.
+/// A task tries in a loop to bind a port that it was not allocated. Every attempt must fail, even while the agent is
+/// stopped, dead or recovering.
 #[tokio::test]
 async fn port_enforcement_continues_without_agent() {
     let mut cluster = Cluster::start(enforcing(&[])).expect("the cluster should start");
@@ -142,7 +143,8 @@ async fn port_enforcement_continues_without_agent() {
         .expect("the wait should succeed");
 }
 
-/// Creates a node for a device that need not exist on this machine, so that opening it is harmless.
+/// Creates a character device node, and checks that opening it outside a task does not fail with EPERM. The device
+/// itself need not exist on this machine.
 fn node(path: &Path, minor: u64) {
     let mode = Mode::from_bits_truncate(0o666);
     mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("mknod should succeed");
@@ -192,7 +194,8 @@ async fn task_opens_only_default_and_allowed_devices() {
     cluster.wait("the refused devices to be logged", told).expect("the wait should succeed");
 }
 
-/// Without eBPF, the agent logs the reason once and still runs tasks. It refuses to start if it must enforce ports.
+/// If eBPF is unavailable, the agent logs the reason once and still runs tasks. With `--ports-policy=enforce`, which
+/// needs eBPF, it refuses to start.
 #[tokio::test]
 async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -217,7 +220,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 
     for impossible in [&bpffs, "--ebpf=off"] {
-        // The agent may exit before it is ready.
+        // The agent must exit with an error. If it exits early, `restart` itself fails; otherwise wait for the exit.
         if restart(&mut cluster, &[impossible, "--ports-policy=enforce"]).is_ok() {
             assert!(!cluster.agent_ended().expect("the agent should exit").success());
         }

@@ -214,7 +214,7 @@ async fn http_checks_report_health_and_readiness() {
 
 #[tokio::test]
 async fn tcp_check_fails_without_listener() {
-    // Use other ports than the default range, where the servers of concurrent tests listen.
+    // Avoid the default port range. A server of a concurrent test could listen there and make the check succeed.
     let resources = "cpus:64;mem:65536;disk:65536;ports:[30900-30999]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
@@ -257,7 +257,7 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
 async fn rejects_invalid_check_with_reason() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // The task has no port for the check to use.
+    // `Own(0)` means the first port allocated to the task, but this task requests no ports.
     let check = HealthCheck::tcp(CheckPort::Own(0));
     let ending = probe.run(task("t").shell("true").health_check(check)).await;
     assert_eq!((ending.state(), ending.reason()), (TaskState::TaskError, Reason::TaskInvalid));

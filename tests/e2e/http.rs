@@ -257,7 +257,7 @@ fn both_daemons_serve_health_version_and_metrics() {
         let text = get(address, "/metrics");
         assert!(text.contains(&format!("{prefix}_uptime_secs")), "{text}");
     }
-    // Paths may start with the libprocess process id.
+    // As in Mesos, a path may start with the daemon's libprocess name: `master` or `slave(1)`.
     get(cluster.address(), "/master/health");
     get(cluster.agent_address(), "/slave(1)/health");
 }

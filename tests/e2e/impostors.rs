@@ -17,8 +17,9 @@ use crate::framework::{Probe, task};
 
 const NOBODY: u32 = 65_534;
 
-/// Python script that binds the ports in every way and exits with 1 if any attempt does not fail with EPERM. `bind.py
-/// FILE PORT…` loops forever and appends a byte to FILE after each round. An empty FILE means one round.
+/// Python script, run as `bind.py FILE PORT…`. It tries to bind each port over TCP and UDP on several addresses, and
+/// exits with 1 unless every attempt fails with EPERM. It repeats this forever and appends a byte to FILE after each
+/// round. If the argument FILE is the empty string, it runs only one round.
 const BIND: &str = "
 import errno, itertools, socket, sys
 V4, V6 = socket.AF_INET, socket.AF_INET6
@@ -94,7 +95,8 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     let ports = [port_of(cluster.address()), port_of(cluster.agent_address())];
     let file = attempts.display().to_string();
     let command = ["python3", &script, &file, ports[0], ports[1]].map(str::to_owned);
-    // Health checks run in the task's cgroup, so they get the same port restrictions. Try the attack from a check too.
+    // Health checks run in the task's cgroup, so they must be denied the same ports as the task. Run the port-binding
+    // script as a health check too.
     let check = format!("python3 {script} '' {} {}", ports[0], ports[1]);
     let check =
         HealthCheck::shell(check).delay(Duration::ZERO).interval(Duration::from_millis(100));
@@ -126,7 +128,7 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     assert_eq!(probe.end_of("impostor"), None);
 }
 
-/// Starts a master as the unprivileged user, on its own port.
+/// Starts a master as the unprivileged user `nobody`, on a free port.
 fn master_of_nobody(cluster: &Cluster) -> (Ended, String) {
     let work_dir = directory_of_nobody(cluster, "impostor");
     let mut command = as_nobody(cluster, &["master", "--port", "0", "--work-dir", &work_dir]);
@@ -154,7 +156,7 @@ while True:
 fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
     let mut impostor = Command::new("setpriv");
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
-    // This user cannot access a Python installed in root's home directory.
+    // Limit `PATH` to the system's Python, because the user `nobody` cannot run one in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
     let mut impostor = Ended(impostor.spawn().expect("the process should start"));
     let printed =
@@ -162,7 +164,8 @@ fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
     (impostor, printed.map(|line| line.expect("the line should be readable")))
 }
 
-/// Masters must send nothing to an impostor, because with a master's secret it could act as a master.
+/// A local impostor listens on the port of a dead master. The other masters must send it nothing, because it could use
+/// their credentials to act as a master.
 #[test]
 fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();
@@ -318,7 +321,8 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
 
-/// Tries to listen on a port with every combination of address and socket options, and prints each outcome.
+/// Python script that tries to bind a port with every combination of address, `SO_REUSEADDR` and `SO_REUSEPORT`. It
+/// prints each outcome.
 const TAKE_PORT: &str = r#"
 import errno, itertools, os, socket, sys
 from encodings import idna
@@ -346,7 +350,8 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
     // No other process may bind the agent's port, even while the agent is down. The second iteration repeats the check
     // for a restarted agent, which took over the port from its predecessor.
     for _ in 0..2 {
-        // Reading the output leaves connections in TIME_WAIT, for which the kernel applies different rules to `bind`.
+        // `mezzo run` reads the task's output from the agent, which leaves connections in TIME_WAIT on the agent's
+        // port. The test needs those, because the kernel applies different `bind` rules to such a port.
         let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("mezzo should run");
         assert!(run.status.success(), "{}", text(&run));
         attack();

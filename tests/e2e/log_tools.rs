@@ -126,7 +126,8 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         .expect("the master should refuse to start");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
-    // `mezzo master repair` must refuse to run. A repair may lose data, while the other masters have a complete copy.
+    // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary because the other masters
+    // have a complete copy.
     for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = tool(&masters, ill, line);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
@@ -183,8 +184,8 @@ fn rejects_duplicate_node_identity() {
     set_weight(&masters, leader, 2.5);
 }
 
-/// The backup is taken from a running master. After the restore, the agent accepts the master's term and re-registers
-/// with its id and its task.
+/// Backs up a running master, then kills and restores it. The agent must accept the restored master's raft term and
+/// re-register with the same id and its running task.
 #[tokio::test]
 async fn task_survives_master_restore_from_backup() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -50,7 +50,7 @@ fn three_masters_survive_leader_loss_and_redirect_to_leader() {
         assert_eq!(weight(&masters, other), Some(f64::from(round) + 0.5));
         masters.start_founder(leader).expect("the master should restart");
     }
-    // A graceful shutdown loses nothing either.
+    // The weight also survives if the leader shuts down gracefully instead of being killed.
     let leader = masters.leader().expect("a master should be leader");
     masters.end(leader, Signal::SIGTERM).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
@@ -79,7 +79,7 @@ fn minority_rejects_calls_and_keeps_data() {
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
     let knows = || stale("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
-    // A follower learns of a commit slightly later.
+    // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly later than the leader.
     masters
         .wait("the remaining master to apply the write", |_| knows().then_some(()))
         .expect("the wait should succeed");
@@ -140,7 +140,7 @@ fn masters_join_and_replace_lost_member() {
             (votes && size == Some(3.0)).then_some(())
         })
         .expect("the wait should succeed");
-    // The new master rejoins without flags, using the membership on its disk.
+    // After a restart, the new master needs no join flags, because it has the list of masters on its disk.
     masters.end(0, Signal::SIGKILL).expect("the master should exit");
     masters.start(0, &[]).expect("the master should restart");
     let survivor = if masters.leader().expect("a master should be leader") == 1 { 2 } else { 1 };

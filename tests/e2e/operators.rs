@@ -46,7 +46,7 @@ fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
 
 fn agent(cluster: &Cluster) -> (String, String) {
     let agents = mezzo_json(cluster, &["agents"]);
-    // A new leader may not know any agents yet.
+    // Default to empty strings, because a newly elected master may not list any agent yet.
     let text = |key: &str| agents[0][key].as_str().unwrap_or_default().to_owned();
     (text("agent_id"), text("state"))
 }
@@ -162,7 +162,8 @@ async fn maintenance_takes_machine_down_and_up() {
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
     assert_eq!(mezzo_json(&cluster, &["maintenance", "status"])[0]["mode"], "down");
 
-    // The agent retries until its machine is up, then joins on its own.
+    // While its machine is down for maintenance, the agent is refused and keeps retrying. It joins once the maintenance
+    // ends.
     cluster.start_agent_alone().expect("the agent should start");
     cluster
         .wait("the agent to be refused", |cluster| {
@@ -199,7 +200,8 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     done(&cluster, &set(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
-    // A second call replaces the one-hour level with a level that expires after 1 ms. The level then returns to 0.
+    // Level 1 was set for an hour. This call replaces it with level 2 for 1 ms, after which the level must return to 0,
+    // not to 1.
     done(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;
     cluster

@@ -133,7 +133,7 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
     let ends = aware.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
     assert!(ends >= 1);
     assert!(!aware.has("over", TaskState::TaskGone), "{:#?}", aware.updates["over"]);
-    // The other framework must not hold the offer that the next task needs.
+    // Disconnect the other framework, so that it cannot hold the offer that the next task needs.
     drop(plain);
     let status = aware.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);

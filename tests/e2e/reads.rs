@@ -411,6 +411,7 @@ fn subscriber_limit_disconnects_oldest() {
     let mut first = subscribe();
     assert!(String::from_utf8_lossy(&first.chunk()).contains("HEARTBEAT"));
     let _second = subscribe();
-    // There are no other events, so the next chunk ends the stream.
+    // The second subscriber exceeds the limit of one, so the master closes the first stream. No events are pending, so
+    // the next chunk is the empty final chunk.
     assert!(first.chunk().is_empty(), "the first stream should have ended");
 }

@@ -90,7 +90,7 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
         })
         .expect("the wait should succeed");
 
-    // An older master cannot rejoin, with or without its data.
+    // The cluster now uses registry format 2, so a master of the older release cannot rejoin, with or without its data.
     let leader = masters.leader().expect("a master should be leader");
     let old = (leader + 1) % 3;
     masters.end(old, Signal::SIGTERM).expect("the master should exit");

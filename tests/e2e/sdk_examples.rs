@@ -151,7 +151,8 @@ async fn all_transports_return_same_responses() {
         answers.push((tasks, executors, refused.to_string()));
     }
     assert_eq!(answers[0], answers[1]);
-    // JSON also includes unset fields that have a default.
+    // `answers[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the protobuf answer to JSON
+    // and back, so that it has those defaults too.
     let (tasks, executors, refused) = &answers[0];
     let tasks = json::from_slice(&json::to_vec(tasks)).expect("the JSON should round-trip");
     let executors = json::from_slice(&json::to_vec(executors)).expect("the JSON should round-trip");
@@ -159,7 +160,7 @@ async fn all_transports_return_same_responses() {
     probe.calls.teardown().await.expect("TEARDOWN should succeed");
 }
 
-/// Runs the SDK's example executor over `transport` and checks that its tasks finish.
+/// Runs the SDK's example of a custom executor over `transport`, and checks that its tasks finish.
 pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
     let program = binary("examples/executor")
         .expect("the example should be built by `cargo build -p mezzo-sdk --examples`");

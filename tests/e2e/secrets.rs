@@ -94,7 +94,8 @@ async fn secrets_are_visible_only_to_task() {
         .output();
     assert!(!has_secret(&asked.expect("the command should run").stdout));
 
-    // Check the files of master and agent, also after a crash and restart.
+    // No file of master or agent may contain a secret. Kill and restart both first, to also cover the files that they
+    // write during recovery.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
     cluster.kill_master().expect("the master should be killed");

@@ -45,7 +45,7 @@ fn oversized_request_does_not_crash_master() {
 #[test]
 fn lists_disconnected_frameworks_of_maximum_size() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    // Use a name of nearly the maximum size. The master lists each framework name, in several encodings.
+    // Use a framework name of nearly the maximum size, to make the master's list of frameworks as large as possible.
     let name = "n".repeat(65_000);
     for _ in 0..1_010 {
         let body = subscribe(&name, 31_536_000);

@@ -27,8 +27,8 @@ fn stuck_for(health: &str) -> Option<f64> {
     rest.split(' ').next()?.parse().ok()
 }
 
-/// Checks that tasks run normally on a slow disk. When the disk is stuck for longer than the ping timeout, work that
-/// needs it waits, while both daemons keep responding.
+/// Checks that tasks run normally on a slow disk. Then blocks the disk for longer than the timeout of the pings between
+/// master and agent. Work that needs the disk must wait, but both daemons must keep responding.
 async fn slow(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));

@@ -34,7 +34,8 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
 }
 
-/// Only the kernel knows how a container ended if both its init and the launcher die.
+/// Kills `mezzo-launcher` and the container's `mezzo-init`, the two processes that record a task's exit status. The
+/// agent must then get the status from the kernel.
 #[tokio::test]
 async fn unrecorded_exit_status_comes_from_kernel() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

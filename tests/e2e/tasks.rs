@@ -24,7 +24,7 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
     probe
         .until("200 endings", |probe| (0..200).all(|n| probe.end_of(&format!("t.{n}")).is_some()))
         .await;
-    // Any duplicate update would arrive before the updates of this extra task.
+    // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before this task ends.
     probe.run(task("after").shell("true")).await;
     let mut worlds = BTreeSet::new();
     for n in 0..200 {
@@ -44,8 +44,8 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
-        // Identify the container by its cgroup and sandbox. Its PID namespace would not do, because the kernel reuses
-        // namespace numbers.
+        // Tell the containers apart by cgroup and sandbox. The inode number of the PID namespace is not unique, because
+        // the kernel reuses the numbers of destroyed namespaces.
         worlds.insert((lines[4].clone(), lines[5].clone()));
         let host = std::fs::read_link("/proc/self/ns/pid").expect("the link should be readable");
         assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");
@@ -210,7 +210,8 @@ async fn cpu_limit_throttles_task() {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let times = Vec::from_iter(text.split_whitespace().map(|word| word.parse::<f64>()));
     let [Ok(began), Ok(ended)] = times[..] else { panic!("{text}") };
-    // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s, minus up to one unthrottled period at the start and at the end.
+    // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s. Allow slightly less, because the task may run unthrottled in its
+    // first and last CFS period.
     assert!(
         ended - began > 2.2,
         "0.5 s of CPU time took only {:.2} s of wall time; the task was not throttled",

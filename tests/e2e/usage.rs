@@ -104,7 +104,7 @@ fn metric(metrics: &str, begin: &str) -> Option<f64> {
 
 #[tokio::test]
 async fn ebpf_counters_are_exact() {
-    // Let the kernel choose free ports, because other tests run concurrently.
+    // Allow the task to bind ephemeral ports (port 0). Fixed ports could collide with those of concurrent tests.
     let flags = ["--ports-policy=enforce", "--ports-allow-ephemeral"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
@@ -160,7 +160,7 @@ async fn ebpf_counters_are_exact() {
     };
     for (direction, told) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
         let (told, before) = (statistics[told].as_u64().unwrap_or_default(), sum(direction));
-        // The last TCP acknowledgement may have arrived between the two readings.
+        // The second reading, `told`, may be slightly higher, because a last TCP ACK may have arrived after the first.
         assert!((before..before + 1000).contains(&told), "{direction}: {before}, {entry}");
     }
 

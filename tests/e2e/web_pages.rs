@@ -18,7 +18,7 @@ const PAGE: &str = include_str!("web_pages.html");
 /// Timeout for the browser on a busy machine, in seconds.
 const BROWSER_S: u64 = 120;
 
-/// The head of an HTTP request, with its body.
+/// A received HTTP request: its request line and headers, and the connection from which its body can be read.
 struct Received {
     head: String,
     reader: BufReader<TcpStream>,

@@ -19,9 +19,9 @@ static MEMORY: PeakAlloc = PeakAlloc;
 const FIXED: usize = 2_000;
 const FRESH: Duration = Duration::from_secs(3);
 
-/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_ALWAYS`. A decoded message may be a
-/// thousand times its encoded size, because an empty list element is encoded in two bytes. A target holds up to four
-/// decoded messages at once.
+/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_ALWAYS`. The factor is large because two
+/// bytes can encode an empty list element that decodes to a large struct. A decoded message may thus be a thousand
+/// times its encoded size, and a target holds up to four decoded messages at once.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
 

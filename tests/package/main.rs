@@ -112,7 +112,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.put(&first, "/root/first.deb").expect("the package should be copied");
     machine.put(&second, "/root/second.deb").expect("the package should be copied");
 
-    // Install: no service starts automatically.
+    // Install the package. That must neither start nor enable the master or the agent.
     machine.succeed(&["dpkg", "--install", "/root/first.deb"]);
     machine.succeed(&["dpkg", "--verify", "mezzo"]);
     for unit in [AGENT, MASTER] {
@@ -122,7 +122,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
         assert_eq!(property(&machine, unit, "UnitFileState"), "disabled");
     }
 
-    // Start: `systemctl` returns once the daemons are ready.
+    // Start both services. `systemctl` must return only once the daemons are ready, so the checks below do not wait.
     let defaults = "MEZZO_MASTER_OPTIONS=\"--root-submissions\"\n";
     machine.write("/etc/default/mezzo-master", defaults).expect("the write should succeed");
     let defaults = "MEZZO_AGENT_OPTIONS=\"--resources cpus:2;mem:512;disk:512\"\n";
@@ -136,7 +136,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Run tasks.
     let hello = machine.succeed(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
     assert_eq!(hello, "hello");
-    // The agent trusts a master that runs as the user `mezzo`, so tasks must not be allowed to run as that user.
+    // Running a task as the user `mezzo` must fail. The agent trusts any local master that runs as that user, so such a
+    // task could pose as the master.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
     assert!(!machine.run(&run).expect("nsenter should run").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
@@ -173,7 +174,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
         wait_for_state(machine, "sleeper", "RUNNING");
     };
 
-    // Restart the agent, kill it, and let the watchdog replace it when it hangs.
+    // The task must survive three kinds of agent restart: by `systemctl restart`, after the agent is killed, and by
+    // systemd's watchdog after the agent hangs.
     machine.succeed(&["systemctl", "restart", AGENT, MASTER]);
     unharmed(&mut machine, "after a restart");
     let replaced = |machine: &mut Machine, why: &str| {
@@ -206,7 +208,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.succeed(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
     machine.succeed(&["systemctl", "daemon-reload"]);
 
-    // Upgrade: the daemons restart, and the launcher is replaced in place.
+    // Upgrade the package. Master and agent must restart. The launcher must keep its PID but run the new binary.
     let before = property(&machine, AGENT, "MainPID");
     machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
     assert_ne!(property(&machine, AGENT, "MainPID"), before);
@@ -219,7 +221,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     let kept = machine.read("/etc/default/mezzo-agent").expect("the file should be readable");
     assert!(text(&kept).contains("cpus:2"), "the upgrade should keep the settings");
 
-    // Stop: tasks keep running and are recovered.
+    // Stop the agent. The task must keep running, and the agent must recover it at the next start.
     machine.succeed(&["systemctl", "stop", AGENT]);
     assert_eq!(property(&machine, AGENT, "ActiveState"), "inactive");
     assert_eq!(
@@ -230,7 +232,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.succeed(&["systemctl", "start", AGENT]);
     unharmed(&mut machine, "after a stop");
 
-    // Remove and reinstall.
+    // Remove the package and install it again. The task must keep running throughout.
     machine.succeed(&["dpkg", "--remove", "mezzo"]);
     assert!(!is_active(&machine, AGENT) && !is_active(&machine, MASTER));
     assert_eq!(
@@ -242,7 +244,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.succeed(&["systemctl", "start", MASTER, AGENT]);
     unharmed(&mut machine, "after a removal");
 
-    // Leave the cluster: the agent kills its tasks and is not restarted.
+    // Send SIGUSR1, which tells the agent to leave the cluster. The agent must kill its tasks and exit, and systemd
+    // must not restart it.
     machine.succeed(&["systemctl", "kill", "--kill-who=main", "--signal=USR1", AGENT]);
     machine
         .wait("the agent to leave", |machine| {

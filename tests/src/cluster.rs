@@ -184,7 +184,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the `mezzo master` command with its flags, and the path of its log file.
+    /// Returns the `mezzo master` command with its flags, and its open log file.
     pub(crate) fn master_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.address)?;
         let work_dir = self.path("master");
@@ -225,7 +225,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the `mezzo agent` command with its flags, and the path of its log file.
+    /// Returns the `mezzo agent` command with its flags, and its open log file.
     pub(crate) fn agent_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.agent_address)?;
         let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
@@ -364,7 +364,7 @@ impl Cluster {
         self.leftovers.containers()
     }
 
-    /// Returns the number of containers in the agent's eBPF counter map.
+    /// Returns the number of containers that have usage counters in the agent's eBPF map.
     pub fn accounted(&self) -> usize {
         self.leftovers.accounted()
     }
@@ -432,7 +432,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the command that starts a daemon, and the path of its log file.
+    /// Returns the command that starts a daemon, and its open log file.
     fn daemon(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
         let log = File::options().create(true).append(true).open(self.log(daemon));
         let log = log.context("cannot open the log file")?;

@@ -13,7 +13,8 @@ use crate::patience::patience;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE_S: u64 = 20;
 
-/// The names that identify one cluster: its directory, which appears in command lines, and its root cgroup.
+/// Finds and removes what one cluster leaves on the machine. Recognises the cluster by its directory, which appears in
+/// the command lines of its processes, and by the name of its root cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Leftovers {
     pub(crate) directory: PathBuf,
@@ -51,7 +52,7 @@ impl Leftovers {
         groups.filter(|group| group.is_dir()).collect()
     }
 
-    /// Returns the container cgroups: all children of the roots except the launcher's cgroup.
+    /// Returns the container cgroups: all children of the cluster's root cgroups, except the launcher's cgroup.
     pub(crate) fn containers(&self) -> Vec<PathBuf> {
         let below = |root: PathBuf| std::fs::read_dir(root).into_iter().flatten().flatten();
         self.roots()
@@ -62,7 +63,7 @@ impl Leftovers {
             .collect()
     }
 
-    /// Kills the cluster's processes and removes its cgroups and pins.
+    /// Kills the cluster's processes and removes its cgroups and pinned eBPF objects.
     pub(crate) fn remove(&self) {
         let end = Instant::now() + patience(PATIENCE_S);
         loop {
@@ -82,7 +83,7 @@ impl Leftovers {
         remove_pins(&self.pins());
     }
 
-    /// Returns the number of entries in the agent's eBPF counter map.
+    /// Returns the number of entries in the eBPF map in which the agent keeps the usage counters of containers.
     pub(crate) fn accounted(&self) -> usize {
         let layouts = std::fs::read_dir(self.pins()).into_iter().flatten().flatten();
         let count = |layout: std::fs::DirEntry| {

@@ -135,7 +135,8 @@ mod tests {
         hears(0, b"the way back");
         send(0, 2, b"a third");
         hears(2, b"a third");
-        // Dropped packets are not delivered later, so the new packet arrives first.
+        // Restore the direction from host 0 to host 1. The packets that were dropped must not be delivered late, so
+        // "mended" must be the first packet that host 1 receives.
         network.cut(&[(2, 1)]).expect("one direction should be restored");
         send(2, 1, b"lost");
         send(0, 1, b"mended");

@@ -72,7 +72,8 @@ impl Registry {
         self.push(name)
     }
 
-    /// Returns `LAYOUT:TAG` of the local copy of the image `name`, for `umoci` and for `oci:` names.
+    /// Returns the reference to the local copy of the image `name`, as `<OCI layout directory>:<tag>`. `umoci` accepts
+    /// this form directly, and `skopeo` with the prefix `oci:`.
     pub fn local(&self, name: &str) -> String {
         format!("{}:{name}", self.layout().display())
     }

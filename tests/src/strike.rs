@@ -1,5 +1,5 @@
-//! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be ready, because a fault
-//! point may kill it during startup.
+//! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be ready, because the test
+//! may have configured the daemon to crash during startup.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -48,7 +48,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the daemon's exit status if it has exited, or a default status if it is not started.
+    /// Returns the daemon's exit status, or `None` if it is still running. Returns a successful status if the daemon
+    /// was never started or its exit has already been collected.
     pub fn ended(&mut self, daemon: Daemon) -> Result<Option<ExitStatus>> {
         let child = match daemon {
             Daemon::Master => &mut self.master,
@@ -75,8 +76,8 @@ impl Cluster {
         self.maker("mezzo-launcher")
     }
 
-    /// Returns the PID of the process named `called` in the launcher's cgroup. That is either the launcher or the
-    /// zygote, the process that forks containers.
+    /// Returns the PID of the process named `called` in the launcher's cgroup. `called` is `mezzo-launcher`, or
+    /// `mezzo-zygote` for the launcher's helper process that forks containers.
     fn maker(&self, called: &str) -> Option<i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
         // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
@@ -118,8 +119,9 @@ impl Cluster {
         kill_process(init.pid)
     }
 
-    /// Lists leaked processes, cgroups, mounts below the cluster's directory, exit files and eBPF map entries. Call
-    /// this after all tasks have ended and been cleaned up. The daemons and the launcher do not count.
+    /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's directory, files with a
+    /// container's exit status, and eBPF map entries. Call this after all tasks have ended and been cleaned up. The
+    /// daemons and the launcher do not count as leaks.
     pub fn strays(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut known: Vec<i32> =

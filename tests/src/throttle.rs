@@ -22,8 +22,8 @@ pub enum Speed {
     Full,
 }
 
-/// A cgroup that throttles writes to one disk. Dropping it lifts the limit and removes the cgroup, so drop it before
-/// waiting for its processes.
+/// A cgroup that throttles writes to one disk. Dropping it lifts the limit and removes the cgroup. Drop it before
+/// waiting for its processes to exit, because a process that is blocked in a throttled write cannot exit.
 #[derive(Debug)]
 pub struct Throttle {
     group: PathBuf,
@@ -92,7 +92,7 @@ impl Throttle {
 
 impl Drop for Throttle {
     fn drop(&mut self) {
-        // `drop` cannot return errors. A failure shows up as a leftover cgroup.
+        // Ignore errors, because `drop` cannot return them. At worst, the cgroup is left behind.
         let _ = self.set(Speed::Full);
         let processes = fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default();
         let above = self.group.with_file_name("cgroup.procs");

@@ -139,7 +139,8 @@ async fn rejects_wrong_password_with_reason() {
     let problem = refused.problem.expect("the announcer should report a problem");
     assert!(problem.contains("requires a password"), "{problem}");
 
-    // Writing requires the password; reading does not.
+    // A master with the password can announce itself. Clients find the leader with or without the password, because
+    // only writing requires it.
     let second = announce(&right, 4, LONG);
     second.follow();
     until(owner.status(), "only the masters with the password are listed", is_order(&[1, 4])).await;

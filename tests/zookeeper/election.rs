@@ -1,4 +1,4 @@
-//! The order in which masters campaign with `--election zookeeper`.
+//! Tests the order in which masters may start a raft election with `--election zookeeper`.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ async fn first_master_campaigns_and_yields_after_losing() {
     behind.raft(RaftView::Following);
     third.raft(RaftView::Following);
 
-    // The leader shuts down. Its node is removed immediately, and the next master may campaign.
+    // The leader shuts down. Its znode is removed immediately, so the next master in the list may start an election.
     second.close().await;
     until(behind.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
     let mut third = third;

@@ -1,4 +1,4 @@
-//! An ensemble that loses servers and recovers.
+//! Tests master discovery while ZooKeeper servers fail and come back.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
         })
         .await;
     }
-    // Leadership changes while a server is down.
+    // Master 2 takes over as leader while one ZooKeeper server is down.
     follower.lead();
     leader.follow();
     until(leader.status(), "master 2 is listed first", leads(2, 2)).await;
@@ -113,7 +113,7 @@ async fn leader_is_first_again_after_all_sessions_expire() {
         detector.candidates().await.expect("the detector should return masters")[0],
         address(1)
     );
-    // Restart the server too, so that the clients reconnect to a new process.
+    // Resume the ZooKeeper server and restart it, so that the masters have to reconnect to a new server process.
     ensemble.signal(0, Signal::SIGCONT).expect("the signal should be sent");
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     ensemble.launch(0).expect("the ZooKeeper server should start");

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::cargo;
 
-/// Flags that are passed to either harness.
+/// Flags shared by `cargo xtask kills` and `cargo xtask outages`, which pass them on to their test programs.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
     /// Seed of the fault schedule and the workload [default: random, and printed]

@@ -68,7 +68,7 @@ fn play(cluster: &mut Cluster) -> Result<()> {
         let outcome = act(cluster);
         let seconds = begin.elapsed().as_secs_f64();
         acts.push(Act { shown, outcome, seconds });
-        // Stop here after Ctrl-C: an interrupted scenario is not a failure of Mezzo.
+        // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.
         cluster.interrupted()?;
     }
     print_table(&acts);

@@ -51,7 +51,8 @@ pub fn run(options: &Options) -> Result<()> {
 /// When a page is not listed, a link is broken, or the tutorial, the samples or the alert rules do not match the binaries.
 /// Also when promtool rejects the alert rules.
 pub fn build(binaries: &Path) -> Result<()> {
-    // The summary's links are relative to `docs/`; mdBook needs them relative to the repository's root.
+    // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's root, because the site
+    // has the layout of the whole repository.
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
@@ -82,7 +83,8 @@ pub fn build(binaries: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the text to append to each reference page. Runs the tutorial, whose cluster provides the metrics, and the samples.
+/// Generates the text to append to each reference page. As root, also runs the commands in the tutorial and the guides.
+/// The list of metrics is scraped from the tutorial's cluster.
 fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
     let mut pages = vec![
         ("commands", reference::commands(&binaries.join("mezzo"), &[])?),

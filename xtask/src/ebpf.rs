@@ -21,7 +21,8 @@ const SOURCES: &str = "agent-ebpf";
 const OBJECT: &str = "agent-ebpf/object/mezzo-agent-ebpf.o";
 const TARGET: &str = "bpfel-unknown-none";
 
-/// Compiler flags other than paths. They are part of the source digest.
+/// Compiler flags, except those that contain local paths. They are hashed with the sources into the manifest's source
+/// digest, so changing a flag requires rebuilding the object.
 const FLAGS: &[&str] = &[
     // Set a fixed target architecture, so that every host builds the same object. The setting only affects access to
     // CPU registers, which the eBPF programs do not read.
@@ -45,8 +46,8 @@ pub fn build() -> Result<()> {
     Ok(())
 }
 
-/// Builds the object and checks it. With the manifest's tool versions it must equal the committed object. With other
-/// versions it must pass the kernel tests.
+/// Rebuilds the eBPF object and checks it. If the installed tools have the versions in the manifest, the new object
+/// must equal the committed object. Otherwise the new object must pass the tests that load it into the kernel.
 ///
 /// # Errors
 /// When the check fails, and as [`build`].
@@ -137,7 +138,8 @@ fn list(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
 fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     let sources = cargo::root().join(SOURCES);
     let target = cargo::target()?.join("ebpf/build");
-    // Fetch first: `flags` lists the registry directories that the fetch may create.
+    // Fetch the dependencies before calling `flags`. That function remaps the paths of cargo's registry directories,
+    // which may not exist until the fetch.
     let mut fetch = cargo::command(["fetch", "--locked"]);
     fetch.current_dir(&sources);
     cargo::run(fetch)?;
@@ -148,8 +150,8 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     // RUSTC_BOOTSTRAP enables the nightly feature build-std for this command only.
     build.env("RUSTC_BOOTSTRAP", "1").env("RUSTC", &toolchain.rustc);
     build.env("CARGO_ENCODED_RUSTFLAGS", flags(toolchain)?).env("PATH", toolchain.path()?);
-    // Remove the variables that would change the object. Incremental builds change it by splitting the code into smaller
-    // units.
+    // Remove the environment variables that would change the bytes of the compiled object. `CARGO_INCREMENTAL` is among
+    // them because an incremental build uses smaller codegen units.
     for name in [
         "RUSTFLAGS",
         "RUSTC_WRAPPER",

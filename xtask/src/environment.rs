@@ -13,7 +13,8 @@ use crate::{cargo, host, prebuilt};
 /// Included by `.cargo/config.toml` if it exists. `cargo clean` removes it together with the libraries that it names.
 const FILE: &str = "target/environment.toml";
 
-/// Chooses prebuilt libraries and writes [`FILE`]. A RocksDB that was compiled in this checkout stays in use.
+/// Writes the paths of the prebuilt RocksDB and jemalloc to [`FILE`]. If this checkout has already compiled RocksDB
+/// from source, that build is used instead of the prebuilt RocksDB.
 ///
 /// # Errors
 /// When the file cannot be written.

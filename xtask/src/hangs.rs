@@ -41,7 +41,7 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     let (sender, events) = mpsc::channel();
     let sender_end = sender.clone();
     std::thread::spawn(move || forward(BufReader::new(stdout), &sender));
-    // Sending fails only after `run` has returned.
+    // Ignore a send error: it means that this function has already returned and no longer needs the exit status.
     std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
     let (mut slow, mut hung) = (Slow::default(), Vec::new());
     let mut failures = Failures::default();

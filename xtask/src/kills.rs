@@ -1,4 +1,5 @@
-//! `cargo xtask kills`: builds the daemons with fault points and runs the crash test.
+//! `cargo xtask kills`: builds the daemons and runs the crash test. The build includes fault points: named places in
+//! the code at which a test can crash or delay a daemon.
 
 use anyhow::Result;
 

@@ -1,15 +1,15 @@
-//! Checks the dependency rules between crates, and the ownership of the master's state.
+//! Checks the dependency rules between crates, and the encapsulation of the master's state.
 //!
-//! 1. *Pure*: the cores, the allocator, types and status updates do no I/O, so nothing that could
-//!    is among their transitive dependencies.
-//! 2. *Wall*: master and agent meet only in shared crates, the command line tool, tests and
-//!    benches.
-//! 3. *One importer*: RocksDB is opened by the store, raft run by the replicated log, and so on.
-//!    No crate may depend on the simulated agents.
-//! 4. *Thin xtask*: it depends on no product crate.
-//! 5. *Lints*: every crate inherits the workspace's lints, or is listed here with the reason.
-//! 6. *Layers*: the parts of the agent depend on each other only as [`AGENT_LAYERS`] allows.
-//! 7. *Ownership*: the fields of the [`OWNED_RECORDS`] are visible only to the part that owns them.
+//! 1. *Pure*: the crates in `PURE`, such as the master's and the agent's cores, must do no I/O. They must not depend
+//!    on an I/O crate, even transitively.
+//! 2. *Wall*: master crates and agent crates must not depend on each other. Only the command line tool, tests and
+//!    benches may depend on both.
+//! 3. *One importer*: some dependencies are reserved for one crate, such as `rocksdb` for `mezzo-store`. No crate may
+//!    depend on `mezzo-agent-simulated`.
+//! 4. *Thin xtask*: `xtask` depends on no other crate of the workspace.
+//! 5. *Lints*: every crate inherits the workspace's lints, or is listed in `OWN_LINTS` with the reason.
+//! 6. *Layers*: the agent's crates depend on each other only as [`AGENT_LAYERS`] allows.
+//! 7. *Ownership*: the structs in [`OWNED_RECORDS`] have no `pub` or `pub(crate)` fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,8 +71,9 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
     ("tracing-subscriber", "mezzo-telemetry"),
 ];
 
-/// Each part of the agent, and the parts that it may use. The core and the containerizer meet only in the container types,
-/// and only the containerizer talks to the launcher. A new part must be listed here before it can use another part.
+/// Each crate of the agent, and the agent crates that it may depend on (without the prefix `mezzo-agent-`). `core` and
+/// `containerizer` share only the types in `container`, and only `containerizer` may use `launcher`. A new crate must
+/// be listed here before it can depend on another agent crate.
 const AGENT_LAYERS: &[(&str, &[&str])] = &[
     ("mezzo-agent", &["accounting", "container", "containerizer", "core", "images", "sys"]),
     ("mezzo-agent-simulated", &["container", "core"]),
@@ -95,7 +96,8 @@ const OWN_LINTS: &[(&str, &str)] = &[
     ("mezzo-agent-launcher", "its child runs between fork and exec, and its init has no libc"),
 ];
 
-/// Files and names of the structs that other parts of the master's core must access through methods.
+/// Structs of the master's core whose fields must not be `pub` or `pub(crate)`, as (file, struct name). Other modules
+/// must access them through methods.
 const OWNED_RECORDS: &[(&str, &str)] = &[
     ("master/core/src/agents/table.rs", "Agents"),
     ("master/core/src/agents/table/agent.rs", "Agent"),
@@ -134,7 +136,7 @@ pub fn run() -> Result<()> {
 #[derive(Default)]
 struct Workspace {
     members: BTreeMap<String, Member>,
-    /// Transitive dependencies of each pure crate.
+    /// Transitive dependencies of each crate in `PURE`, the list of crates that must do no I/O.
     deep: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -233,7 +235,7 @@ impl Workspace {
     }
 }
 
-/// Returns whether a crate belongs to the master or the agent.
+/// Returns `"master"` or `"agent"` if the crate `name` is part of that daemon, and `None` for all other crates.
 fn side(name: &str) -> Option<&'static str> {
     ["master", "agent"].into_iter().find(|side| {
         let of_side = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));

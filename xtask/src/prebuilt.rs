@@ -1,7 +1,7 @@
 //! Prebuilt packages from conda-forge: mdBook, and RocksDB as a shared library for development builds.
 //!
-//! Programs find the library by its absolute path. A search path in the environment would do as well, but every task that an
-//! agent starts would inherit it.
+//! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
+//! starts would inherit that variable.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,8 +16,9 @@ const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 const CRATE: &str = "librocksdb-sys";
 const MDBOOK_VERSION: &str = "0.5.2";
 
-/// Installs the library below `target` if it is missing, and returns its directory, with `lib` and `include` in it. Returns
-/// `None` if the library has to be compiled: without a package manager, or if that fails.
+/// Installs a prebuilt RocksDB below `target` if it is missing, and returns its directory, which contains `lib` and
+/// `include`. Returns `None` if no conda package manager is available or the installation fails. RocksDB must then be
+/// compiled from source.
 ///
 /// # Errors
 /// When `Cargo.lock` cannot be read.
@@ -92,8 +93,8 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     let new = staging.path().join("installed");
     create(manager, &new, &[&format!("rocksdb={version}"), "patchelf"])?;
 
-    // Set the library's soname to its absolute path. The linker copies the soname into programs, and the loader treats a
-    // name that contains a slash as a path.
+    // Set the library's soname to its absolute path, so that programs find it without `LD_LIBRARY_PATH`. The linker
+    // copies the soname into programs, and the loader treats a name that contains a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");
     let (library, renamed) = (new.join(&name), new.join("lib/renamed"));
     let mut patch = Command::new(new.join("bin/patchelf"));

@@ -5,8 +5,8 @@ use anyhow::Result;
 use crate::steps::Steps;
 use crate::{cargo, chaos, docs, ebpf, hangs, host, kills, outages, verify, vm};
 
-/// Number of outages in a full run: ten rounds, which kill the leader 200 times, pause a master 100 times, and inject
-/// every other kind ten times.
+/// Number of outages for `--full`: ten times the default of 44. In total, the test kills the leader 200 times, pauses a
+/// master 100 times, and injects every other kind of outage ten times.
 const ALL_OUTAGES: u32 = 440;
 
 /// Runs all steps. `full` adds the virtual machine suite and runs ten rounds of outages.
@@ -31,7 +31,8 @@ pub fn run(full: bool) -> Result<()> {
         if full {
             steps.run("virtual machine", vm::suite);
         }
-        // Run a fixed schedule, then a random schedule.
+        // Run the crash test twice: with a fixed seed, so that the same kills are always tested, and with a random
+        // seed.
         steps.run("kills", || {
             let always = chaos::Options { seed: Some(1), ..chaos::Options::default() };
             kills::run(&kills::Options { chaos: always, kills: 60, release: false })?;

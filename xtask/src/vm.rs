@@ -25,7 +25,7 @@ use crate::host;
 pub use self::machine::file_server;
 pub use self::suite::run as suite;
 
-/// Time limit of a user's command, so that a forgotten machine stops.
+/// Time limit for the command given to `cargo xtask vm`, so that a forgotten virtual machine does not run forever.
 const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 
 /// Runs a command in the virtual machine and returns its exit code. Runs the test suite if `command` is empty.

@@ -47,14 +47,14 @@ impl Fixture {
         }
     }
 
-    /// Adds the agent again, with all its resources free.
+    /// Resets an agent in the allocator: afterwards it has the resources `total`, and none of them are allocated.
     pub fn replace(&mut self, agent: &AgentId, total: Resources) {
         let options = AgentOptions::default();
         self.allocator.add_agent(self.now, agent, total, BTreeMap::new(), options);
     }
 
-    /// Runs all pending allocations and returns the offers and the time spent. Skips delays on the
-    /// virtual clock.
+    /// Calls the allocator until it has no pending work, and returns the offers and the time spent. Advances the
+    /// virtual clock to each allocator timeout instead of waiting for it.
     pub fn cycle(&mut self) -> (Vec<Allocation>, Duration) {
         let (mut all, mut time) = (Vec::new(), Duration::ZERO);
         loop {
@@ -79,7 +79,8 @@ impl Fixture {
         self.now = self.now.advanced(by);
     }
 
-    /// Allocates the free resources in `task` to its framework again.
+    /// Marks the resources of `task` as allocated to the task's framework, without an offer. The resources must be
+    /// free.
     pub fn hold(&mut self, task: &Allocation) {
         self.allocator.charge(&task.framework, &task.agent, &task.resources);
     }

@@ -1,5 +1,5 @@
-//! Plots the cost of an event and of a full cycle against cluster size:
-//! `docs/allocator-growth.svg`.
+//! Draws `docs/allocator-growth.svg`, which plots two times against cluster size: an allocation cycle that offers all
+//! agents, and the allocator's reaction to the end of one task.
 
 use std::time::Instant;
 
@@ -11,7 +11,8 @@ use super::fixture::{Fixture, machine};
 use super::plot::{self, Line};
 use crate::result::{Times, median};
 
-/// Number of agents and, below, of frameworks in the series of the plot that vary another quantity.
+/// Number of agents while the plot varies the number of frameworks or roles. Likewise, `FRAMEWORKS` is the number of
+/// frameworks while the plot varies the number of agents.
 const AGENTS: usize = 5_000;
 const FRAMEWORKS: usize = 500;
 const SIZES: [usize; 7] = [50, 200, 800, 3_200, 12_800, 25_600, 51_200];
@@ -45,8 +46,8 @@ pub fn draw() -> Result<()> {
     )
 }
 
-/// Returns the microseconds for a full cycle, and from the end of a task to the offer of its
-/// resources.
+/// Returns two times in microseconds: the time of an allocation cycle that offers all agents, and the time from the end
+/// of a task until its resources are offered.
 fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     let machine = machine()?;
     let mut fixture = Fixture::new(frameworks, |at| format!("role{}", at % roles));

@@ -78,7 +78,8 @@ impl Queue {
     }
 }
 
-/// Simulates dynamic sharing. Each framework launches its waiting tasks and declines the rest.
+/// Simulates dynamic sharing of the cluster. Each framework launches its waiting tasks on the offers it receives, and
+/// declines the resources that it does not need.
 fn share(lines: &mut [Line]) -> Result<Outcome> {
     let mut fixture = Fixture::new(NAMES.len(), |framework| format!("role{framework}"));
     let machine = Resources::parse(&format!("cpus:{CORES};mem:{}", CORES * 1024), "*")?;

@@ -44,7 +44,8 @@ const FOR_GOOD: Duration = Duration::from_secs(1 << 24);
 /// # Errors
 /// The number of offers does not match the cluster size.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    // Run this first: memory freed by earlier measurements would be reused and not counted.
+    // Run `events` first, because it measures the growth of resident memory. After other measurements it would reuse
+    // their freed memory and report too little.
     let (agents, frameworks) = if sizes.quick { (5_000, 100) } else { (50_000, 1_000) };
     events(sizes, agents, frameworks, report)?;
     let grid = if sizes.quick { &GRID[..3] } else { &GRID[..] };
@@ -115,7 +116,8 @@ fn cycles(
     declines(sizes, &mut fixture, agents, frameworks, conditions, report)
 }
 
-/// Measures cycles in which each agent goes to a framework that has not yet declined it.
+/// Measures allocation cycles while decline filters pile up. Frameworks decline every offer permanently, so each cycle
+/// must offer each agent to a framework that has not declined it yet.
 fn declines(
     sizes: &Sizes,
     fixture: &mut Fixture,
@@ -135,7 +137,8 @@ fn declines(
     Ok(())
 }
 
-/// Offers and declines all agents `count` times. Returns the cycle times in milliseconds.
+/// Runs `count` allocation cycles and returns their times in milliseconds. Each cycle must make one offer per agent.
+/// All offers are then declined, with a filter of duration `refuse` if that is set.
 fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Result<Vec<f64>> {
     let round = |_| {
         let (offers, time) = fixture.cycle();
@@ -157,7 +160,8 @@ fn time(name: &'static str, times: &[f64], conditions: Conditions, note: String)
     Measurement { name, value, unit: "ms", goal: None, baseline: None, conditions, note }
 }
 
-/// Measures single events in a large, fully allocated cluster.
+/// Measures the allocator's memory in a large, fully allocated cluster, and its time to react to a single change, such
+/// as a task that ends or a framework that revives offers.
 fn events(
     sizes: &Sizes,
     agents: usize,
@@ -212,7 +216,7 @@ fn events(
         ),
     );
 
-    // End one task at a time. Its resources are offered to the next framework.
+    // Simulate the end of one task at a time, and measure how long the allocator takes to offer the freed resources.
     let one = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
     let mut freed = Times::default();
     for offer in offers.iter().step_by(offers.len() / sizes.rounds.min(offers.len())) {
@@ -236,7 +240,8 @@ fn events(
         ),
     );
 
-    // Free all agents and suppress all frameworks, then revive one framework at a time.
+    // Measure the time from a REVIVE until the offers are ready. First suppress offers for all frameworks and free the
+    // resources of all agents. Then revive one framework at a time.
     for framework in &fixture.frameworks {
         fixture.allocator.suppress(framework, &[]);
     }

@@ -11,7 +11,7 @@ use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};
 pub struct Fixture {
     cluster: Cluster,
     simulators: Option<Simulators>,
-    /// Resident memory of the empty master.
+    /// Resident memory of the master right after its start, before any agent or framework has connected.
     pub empty_kib: f64,
     /// Extra flags for the agents, such as their certificates.
     agent_flags: Vec<String>,
@@ -23,7 +23,7 @@ impl Fixture {
         Fixture::start_with(Vec::new(), Vec::new())
     }
 
-    /// Starts a master with extra flags, and stores the flags for later agents.
+    /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for the agents that `join` starts.
     pub fn start_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Fixture> {
         let (name, value) = LARGE_PAGES;
         let environment = vec![(name.to_owned(), value.to_owned())];

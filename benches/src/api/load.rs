@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 /// A generous timeout for every wait.
 const TIMEOUT: Duration = Duration::from_secs(900);
-/// Interval at which the generator adds due tasks.
+/// Interval at which `Load::order_for` requests more tasks to keep up its fixed launch rate.
 const PACE: Duration = Duration::from_millis(5);
 
 /// The run time of tasks.
@@ -90,9 +90,8 @@ struct Worker {
 }
 
 impl Load {
-    /// Subscribes the frameworks without launching anything. Call this before agents join: the
-    /// frameworks hold their offers, so the first to subscribe would otherwise get the whole
-    /// cluster.
+    /// Subscribes the frameworks without launching anything. Call this before agents register. These frameworks keep
+    /// unused offers, so the first one to subscribe would otherwise be offered the whole cluster and starve the rest.
     pub async fn subscribe(master: &str, frameworks: usize, runs: Runs) -> Result<Load> {
         Load::subscribe_as(Identity::default(), master, frameworks, runs).await
     }
@@ -286,7 +285,8 @@ impl Worker {
         let scheduled = |runs| Scheduled { accepted, runs, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, runs)| (id, scheduled(runs))));
         let calls = self.calls.clone();
-        // If no task fits, this declines the offer. The master offers the agent again when more resources are free.
+        // If `placed` is empty, this call declines the offer. The master offers the agent's resources again when more
+        // of them are free.
         self.answers.push(Box::pin(async move { calls.launch(&offer, placed).await }));
     }
 

@@ -28,7 +28,7 @@ pub use self::http::Chunks;
 use crate::launch;
 use crate::result::Measurement;
 
-/// The sizes of all API benchmarks.
+/// The parameters of each API benchmark, such as the number of agents.
 struct Sizes {
     state: state::Size,
     watchers: watchers::Size,

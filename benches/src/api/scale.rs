@@ -28,7 +28,8 @@ pub struct Size {
 
 /// Number of frameworks that subscribe under load and run one task each.
 const NEWCOMERS: u32 = 5;
-/// Run time of each new framework's task, as in the Mesos paper. Short benchmark runs reduce it.
+/// Run time of the task of each framework that subscribes under load, as in the Mesos paper. It is capped at a quarter
+/// of the measurement's duration.
 const NEWCOMER_RUNS: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
@@ -200,8 +201,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     ])
 }
 
-/// Runs at the lower rate. Returns the tasks started per second and the times from ACCEPT to
-/// TASK_RUNNING.
+/// Launches tasks at `size.calm_per_second`, a rate that does not saturate the machine. Returns the tasks started per
+/// second and the times from ACCEPT to TASK_RUNNING.
 async fn calmly(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
     let rate = size.calm_per_second;
     eprintln!("  {rate} launches/s");
@@ -241,8 +242,8 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
                     let placed = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
                     if placed.is_some() {
                         launched = true;
-                        // Suppress offers: this framework has the smallest share, so it would keep receiving all freed
-                        // resources.
+                        // This framework needs no more offers, so suppress them. It has the smallest share of the
+                        // cluster, so the allocator would otherwise offer it all freed resources.
                         calls.suppress(Vec::new()).await?;
                     }
                     calls.launch(&offer, placed.into_iter().collect()).await?;

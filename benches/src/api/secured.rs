@@ -60,7 +60,8 @@ impl Side {
         Ok(Master::connect_as(identity, Transport::Grpc, self.fixture.address()).await?)
     }
 
-    /// Returns the seconds for `calls` calls on new connections, and on a single connection.
+    /// Makes `calls` API calls with a new connection for each, then `calls` API calls on a single connection. Returns
+    /// the seconds that each series took.
     async fn ask(&self, calls: usize) -> Result<[f64; 2]> {
         let begin = Instant::now();
         for _ in 0..calls {

@@ -47,7 +47,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     load.order(usize::try_from(tasks)?);
     load.until("all tasks to run", |counts| counts.started >= tasks).await?;
     let (master, simulators) = (fixture.master()?, fixture.simulators()?);
-    // Measure before the reads, because responses grow the heap.
+    // Measure memory before requesting the state, because building the responses grows the master's heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     eprintln!("  reads");
     let address = fixture.address().to_owned();
@@ -96,7 +96,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             memory[1] / tasks as f64,
         ),
     });
-    // Skip the teardown of up to 400,000 tasks; the whole cluster is dropped.
+    // Do not tear down the frameworks, which have up to 400,000 tasks. The whole cluster is about to be stopped anyway.
     Ok(rows)
 }
 
@@ -134,7 +134,8 @@ fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let (mut chunks, mut body) = (http::Chunks::default(), Vec::new());
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
-    // A body with Content-Length has no chunk framing.
+    // The body may or may not use chunked encoding. Try to decode it as it is, and remove the chunk framing if that
+    // fails.
     let response = match Response::decode(framed.as_slice()) {
         Ok(response) => response,
         Err(_) => {

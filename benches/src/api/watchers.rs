@@ -150,8 +150,8 @@ async fn watch_events(
         if seen.recording.load(Ordering::Relaxed) {
             seen.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
-        // Every watcher decodes events until it has seen SUBSCRIBED. After that, only watchers with `decodes` set do
-        // so.
+        // Skip decoding once SUBSCRIBED has arrived (`subscribed` is then `None`), unless this watcher is one of the
+        // few that decode all events.
         if subscribed.is_none() && !decodes {
             continue;
         }

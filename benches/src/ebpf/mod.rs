@@ -229,8 +229,8 @@ fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
     Ok(accounting)
 }
 
-/// Formats the kernel's statistics for the programs `names`: nanoseconds per run, including the
-/// timing overhead.
+/// Runs the workload, and returns a text with the mean run time of each eBPF program in `names`. The times come from
+/// the kernel's eBPF statistics, and include the overhead of collecting those statistics.
 fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -> Result<String> {
     let accounting = open(fixture, delays)?;
     let statistics =

@@ -147,7 +147,8 @@ fn answer(mut server: TcpStream) -> Result<()> {
     for number in 1.. {
         server.read_exact(&mut request)?;
         let mut numbers = Vec::from_iter((0..NUMBERS).map(|_| {
-            // Knuth's linear congruential generator. The numbers only need to be unsorted.
+            // Generate pseudo-random numbers to sort, with Knuth's linear congruential generator. Their quality does
+            // not matter.
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);

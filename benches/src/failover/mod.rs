@@ -72,7 +72,7 @@ struct Fixture {
 struct Gap {
     /// Time from the leader's failure until the first write succeeded.
     commit: Duration,
-    /// Time until a previously connected framework received an offer.
+    /// Time until a framework that was subscribed before the failure received an offer from the new leader.
     offer: Duration,
     /// Time until all agents had reregistered.
     whole: Duration,
@@ -214,7 +214,8 @@ impl Fixture {
             .write(leader)
             .await
             .context("the task that writes to the masters panicked or was cancelled")?;
-        // Restart the stopped master. Resuming it is not part of this benchmark.
+        // Kill the old leader, which is still frozen by SIGSTOP, and start it again. This benchmark does not measure
+        // what happens when a frozen leader resumes.
         self.masters.end(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
         self.all_agents()?;

@@ -8,7 +8,8 @@ use tokio::sync::watch;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The probe's role, which has a reservation on every agent.
+/// The role of the probe framework, which times its first offer after a failover. Every agent reserves resources for
+/// this role, so the probe gets offers even when the cluster is full.
 pub const ROLE: &str = "probe";
 
 pub struct Probe {
@@ -17,7 +18,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Subscribes the probe, which holds all its offers.
+    /// Subscribes the probe framework. It neither accepts nor declines its offers.
     pub async fn subscribe(masters: &str) -> Result<Probe> {
         let framework = Framework::new("probe", "nobody").roles([ROLE]).failover_timeout(TIMEOUT);
         let connected = Scheduler::connect(masters, framework).await;

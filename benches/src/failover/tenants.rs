@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 /// Timeout for all tasks to start.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Maximum number of starting tasks per framework. With more, the framework falls behind on its
-/// updates.
+/// Maximum number of tasks per framework that are launched but not yet running. With more, status updates would arrive
+/// faster than the framework handles them.
 const STARTING: usize = 500;
 
 pub struct Tenants {
@@ -67,7 +67,7 @@ async fn live(
     loop {
         match events.next().await? {
             Event::Offers(more) => offers.extend(more),
-            // An update may arrive twice.
+            // Count a task only if it is still in `starting`, because its TASK_RUNNING may be delivered twice.
             Event::Update(status)
                 if status.state() == TaskState::TaskRunning
                     && starting.remove(&status.task_id.value) =>

@@ -23,7 +23,7 @@ pub use crun::Crun;
 /// The program that the baselines and Mezzo's tasks run.
 const PROGRAM: &str = "/usr/bin/true";
 
-/// Timings of one round.
+/// Timings of one round, in which the baseline launches one program and waits for it to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round {
     /// Time until the program was executed.
@@ -84,7 +84,8 @@ impl Drop for Floor {
     }
 }
 
-/// The main loop of the baseline's child process: reads round counts from stdin, and prints one line per round.
+/// The main loop of the baseline's child process. Each line on stdin gives a number of rounds to run, where a round
+/// launches one program. Prints the timings of each round on a line of its own.
 ///
 /// # Errors
 /// The name is unknown, or a round fails.

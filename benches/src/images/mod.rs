@@ -67,7 +67,8 @@ async fn crowd(
     })
 }
 
-/// Alternates between a task without an image and a task in a cached image, and then between Mezzo and Podman.
+/// Makes two comparisons: the start time of tasks with and without a cached image, and the total time to run a
+/// container with Mezzo and with Podman.
 async fn starts(
     driver: &mut Driver,
     podman: &Podman,
@@ -129,7 +130,7 @@ async fn starts(
 
 const CLEANUP_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// Pulls a large image into an empty store, in turns with Podman.
+/// Measures how long the agent and Podman take to pull a large image. Each round removes their cached images first.
 async fn pulls(
     agent: &Agent,
     registry: &Registry,

@@ -23,10 +23,11 @@ impl Podman {
         self.timed(&["pull", "--quiet", "--tls-verify=false", image])
     }
 
-    /// Runs `true` to its end, with the same network and memory limit as Mezzo's task.
+    /// Runs `true` in a container and returns the time until Podman exits. The container uses the host's network and
+    /// has the same memory limit as the Mezzo task that it is compared with.
     pub(super) fn run(&self, image: &str) -> Result<Duration> {
         let parent = format!("--cgroup-parent=/{}", self.cgroup);
-        // Podman's default limits may exceed the hard limits of this process.
+        // Pass low `--ulimit` values, because Podman's defaults may exceed the hard resource limits of this process.
         let settings = [
             "--network=host",
             "--memory=32m",

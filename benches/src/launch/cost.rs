@@ -34,8 +34,7 @@ pub(super) async fn measure(
         Ok([
             counters::cpu_seconds(master, false)?,
             counters::cpu_seconds(agent, false)?,
-            // The launcher reaps the containers. Their CPU time is therefore included in the launcher's CPU time for
-            // children.
+            // Include the CPU time of the launcher's reaped children, because the launcher reaps the containers.
             counters::cpu_seconds(launcher, true)? + counters::cpu_seconds(zygote, false)?,
         ])
     };

@@ -27,7 +27,8 @@ pub(super) fn daemons(cluster: &Cluster) -> Result<[i32; 3]> {
     Ok([master, agent, counters::process("mezzo-launcher", &directory)?])
 }
 
-/// Returns the pid of the zygote, which forks containers. It exists after the first launch.
+/// Returns the pid of the zygote, the helper process that forks containers. The zygote exists only after the first task
+/// has been launched.
 pub(super) fn zygote(cluster: &Cluster) -> Result<i32> {
     counters::process("mezzo-zygote", &cluster.directory().to_string_lossy())
 }
@@ -72,8 +73,8 @@ fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<M
     })
 }
 
-/// Measures the time from SIGKILL of a task's command to its terminal update. The baseline kills
-/// and reaps a plain child.
+/// Measures the time from sending SIGKILL to a task's command until the framework receives the terminal status update.
+/// The baseline is the time to kill and reap an ordinary child process.
 async fn endings(
     driver: &mut Driver,
     cluster: &Cluster,

@@ -32,7 +32,7 @@ impl Driver {
         self.calls.teardown().await.context("cannot tear down the framework")
     }
 
-    /// Acknowledges the last update, so that the cluster becomes idle.
+    /// Acknowledges the last status update, so that the agent does not resend it while the cluster should be idle.
     pub async fn settle(&mut self) -> Result<()> {
         self.events.settle().await.context("cannot acknowledge the last status update")
     }
@@ -98,13 +98,15 @@ impl Driver {
             let mut capacity = OfferCapacity::of(&offer);
             let fitting = waiting.iter().take_while(|task| capacity.fit(task).is_some()).count();
             let tasks = Vec::from_iter(waiting.drain(..fitting));
-            // If no task fits, this declines the offer. The master offers the agent again when more resources are free.
+            // If `tasks` is empty, this call declines the offer. The master offers the agent's resources again when
+            // more of them are free.
             self.launch(offer, &tasks)?;
         }
         Ok(())
     }
 
-    /// Sends the launch in the background. A later call of `next` reports a refusal.
+    /// Sends the ACCEPT call for `tasks` in the background. If the call fails, a later call of `next` returns the
+    /// error.
     fn launch(&mut self, offer: Offer, tasks: &[Task]) -> Result<()> {
         let mut capacity = OfferCapacity::of(&offer);
         let placed: Option<Vec<_>> = tasks.iter().map(|task| capacity.fit(task)).collect();

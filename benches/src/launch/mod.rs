@@ -34,7 +34,7 @@ pub struct Sizes {
     pub batches: usize,
     /// Tasks in a batch.
     pub batch: usize,
-    /// Number of containers that a rival runtime runs for one comparison.
+    /// Number of containers that `crun` or Podman runs in one comparison with Mezzo.
     pub crun: usize,
     /// Number of times that each daemon is started.
     pub starts: usize,

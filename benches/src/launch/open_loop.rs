@@ -16,7 +16,7 @@ use crate::tracepoints::{SYNCS, Tracefs};
 
 const STARTS_PER_SECOND: u32 = 50;
 const SYNCED_STARTS_PER_SECOND: u32 = 100;
-/// Tasks per ACCEPT in the batched measurement of syncs.
+/// Number of tasks per ACCEPT call when measuring how batched launches reduce the number of disk syncs.
 const TOGETHER: usize = 10;
 
 pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
@@ -110,7 +110,7 @@ impl Driver {
         let (mut started, mut ended) = (0, 0);
         while ended < count {
             tokio::select! {
-                // Cancel-safe: no tick is lost.
+                // `tick` is cancel-safe: no tick is lost if the other branch completes first.
                 _ = ticks.tick(), if started < count => {
                     for _ in 0..together.min(count - started) {
                         let task = self.task(&["true"]);

@@ -68,7 +68,8 @@ impl Floor {
 
 impl Drop for Floor {
     fn drop(&mut self) {
-        // Closing stdin makes the child exit. Its followers exit when their connections close.
+        // Closing stdin makes the baseline program exit. The replicas that it started exit when their connections to it
+        // close.
         self.commands = None;
         let _ = self.child.wait();
     }

@@ -200,7 +200,8 @@ fn many(
             ),
         });
     };
-    // Only the measurement with many commands per entry has a target value, because masters batch their commands.
+    // Set a performance goal only for the variant with many commands per log entry, because that is how real masters
+    // use the log.
     let goal = Some(Goal::AtLeast(100.0));
     say("log/depth-1024-gathered", goal, &gathered, "a single node, 512 commands per entry");
     say("log/depth-1024", None, &ours, "a single node, one command per entry");
@@ -245,7 +246,7 @@ mod tests {
         };
         let record = BYTES as u64 + 8;
         assert_eq!(length(0), 7 * record);
-        // One follower has all records. The other follower may have lagged when it exited.
+        // A replicated write waits for only one of the two followers, so only one is expected to have all four records.
         assert!([1, 2].map(length).contains(&(4 * record)));
     }
 }

@@ -158,7 +158,8 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Running
     Ok(())
 }
 
-/// Handles a commit: proposes the next entry, or prints the result.
+/// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
+/// after the last commit.
 fn committed(log: &Log, running: &Running) -> Result<()> {
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     match &mut *running {
@@ -193,6 +194,6 @@ fn committed(log: &Log, running: &Running) -> Result<()> {
 
 fn say(line: &str) {
     let mut output = std::io::stdout().lock();
-    // If the parent is gone, stdin closes too and the process exits.
+    // Ignore write errors. They mean that the parent is gone, so stdin closes too, which makes this process exit.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());
 }

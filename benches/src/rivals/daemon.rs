@@ -10,8 +10,8 @@ use tempfile::TempDir;
 
 use super::system::TIMEOUT;
 
-/// The namespace's init. It exits when its stdin closes, also if the benchmark is killed. The kernel
-/// then kills all other processes in the namespace.
+/// The shell script that runs as init of the daemon's PID namespace. It starts the daemon, and exits when stdin closes,
+/// which also happens if the benchmark is killed. The kernel then kills all other processes in the namespace.
 const INIT: &str = r#"mount -t tmpfs none /sys/fs/cgroup; "$@" & read -r _"#;
 
 const LOG: &str = "daemon.log";
@@ -69,7 +69,8 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // `wait` closes stdin first, and returns when the namespace is empty.
+        // `wait` first closes the daemon's stdin, which makes the init of its PID namespace exit. `wait` returns when
+        // all processes in that namespace have ended.
         let _ = self.unshare.wait();
     }
 }

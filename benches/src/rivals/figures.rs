@@ -14,7 +14,7 @@ pub struct Samples {
 }
 
 struct Figure {
-    /// Names of the rows for Mesos and for Nomad.
+    /// Names of the two results for this figure: the comparison with Mesos, and the comparison with Nomad.
     names: [&'static str; 2],
     unit: &'static str,
     value: fn(&Sample) -> f64,

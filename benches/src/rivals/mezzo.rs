@@ -6,7 +6,7 @@ use mezzo_tests::{Cluster, Options};
 use super::framework::{AGENT_RESOURCES, Framework};
 use super::system::System;
 
-/// Summary for the notes of the results.
+/// Describes how Mezzo is configured. The text appears in the note of each benchmark result.
 pub const SETUP: &str = "Mezzo with cgroups, namespaces and seccomp";
 
 pub struct Mezzo {

@@ -22,8 +22,8 @@ fn enter() -> Result<()> {
     Ok(())
 }
 
-/// Returns the processes in the calling thread's network namespace. Within [`isolated`] that
-/// excludes the benchmark, whose main thread is outside.
+/// Returns the processes in the calling thread's network namespace. When called inside [`isolated`], the result
+/// excludes the benchmark's own process, because its main thread stays in the original namespace.
 pub fn processes() -> Result<Vec<i32>> {
     let own = fs::read_link("/proc/thread-self/ns/net");
     let own = own.context("cannot identify the network namespace")?;

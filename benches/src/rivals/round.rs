@@ -25,7 +25,7 @@ const UNCOUNTED: [&str; 5] = [
     // The processes that wrap Mesos or Nomad in namespaces.
     "unshare",
     "sh",
-    // The substitute for Mesos' executor is this benchmark program, so its size says nothing about Mesos.
+    // The benchmark runs its own program in place of Mesos' executor. That process's memory says nothing about Mesos.
     mesos::executor::NAME,
     // This child of Mezzo's master shares the master's address space. Including it would count the master's memory
     // twice.
@@ -45,8 +45,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// The workload for the results in the docs. With three rounds, each of the three systems runs once in each
-    /// position.
+    /// The workload for the results in the docs. The order of Mezzo, Mesos and Nomad rotates, so in three rounds each
+    /// system runs once first, once second and once last.
     pub const FULL: Workload = Workload { rounds: 3, long_tasks: 25, short_tasks: 100 };
     pub const QUICK: Workload = Workload { rounds: 1, long_tasks: 5, short_tasks: 20 };
 }
@@ -98,7 +98,8 @@ fn run_workload(
     }
     let loaded_kib = settled_memory_kib()?;
 
-    // The batch comes last, because the records of its tasks would distort the memory figures.
+    // Run the batch of short tasks after measuring memory. The system keeps records of finished tasks, which would
+    // inflate the memory figures.
     let batch = launch(&short_task, workload.short_tasks)?;
     Ok(Sample {
         first_task_ms: first_task.as_secs_f64() * 1e3,
@@ -117,6 +118,6 @@ fn settled_memory_kib() -> Result<f64> {
         name.is_ok_and(|name| !UNCOUNTED.contains(&name.trim_end()))
     };
     let counted = network::processes()?.into_iter().filter(is_counted);
-    // A process may exit meanwhile.
+    // Ignore read errors: a process may have exited since it was listed.
     Ok(counted.filter_map(|pid| counters::memory_kib(pid).ok()).sum())
 }

@@ -42,9 +42,9 @@ impl Starved {
         Starved { pid, busy: busy.collect() }
     }
 
-    /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. In the reverse
-    /// order, the daemon could accept a waiting client with its last descriptor, and then close that connection to free
-    /// a descriptor.
+    /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. The order
+    /// matters: while the limit is still low, the daemon could accept a waiting client with a freed descriptor, run out
+    /// again, and drop that client.
     fn feed(self) {
         let (soft, _) =
             getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");

@@ -50,10 +50,11 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     cluster.start_agent().expect("the agent should reach the launcher");
     assert_eq!(cluster.launcher(), Some(launcher), "the launcher should be the same process");
 
-    // Root in a container can open the files of its PID 1, including the exit file.
+    // Root in a container can open the files that its PID 1, `mezzo-init`, has open. The script writes garbage to all
+    // of them, including the file that records the task's exit status.
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
     let mut status = probe.run(task("liar-0").shell(script)).await;
-    // Retry, because offers from before the agent's restart are stale.
+    // Retry while the task is dropped. That happens if it was launched on an offer from before the agent's restart.
     for again in 1..5 {
         if status.state() != TaskState::TaskDropped {
             break;

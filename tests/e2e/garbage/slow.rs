@@ -37,7 +37,8 @@ fn drip(address: &str, text: &str) -> String {
 async fn slow_and_silent_clients_time_out() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // After the first task, the agent has opened all files that it keeps open.
+    // Run one task before measuring the baseline, because the agent opens some long-lived files only for its first
+    // task.
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
     let mut peers = Vec::new();
@@ -150,6 +151,7 @@ async fn disconnects_slow_event_reader_with_reason() {
     slow.await.expect("the slow client should not panic");
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
-    // Allow for the event queue, the calls that filled it, and memory that the allocator retains.
+    // The allowed memory growth covers the framework's event queue in the master, the calls that caused those events,
+    // and freed memory that the allocator keeps.
     baseline.check_memory(160 * 1024 * 1024);
 }

@@ -19,8 +19,8 @@ fn options(agent: &str) -> Options {
     Options { master_flags: flags(NEAR), agent_flags: flags(agent), ..Options::default() }
 }
 
-/// Runs a test on `host` with its own runtime. A worker thread serves its connections while the test waits for the
-/// other host.
+/// Runs `test` on the simulated `host`, in a new Tokio runtime. The runtime has a worker thread, so that the test's
+/// connections are still served while the test blocks to wait for the other host.
 fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
     host.run(|| {
         let runtime =
@@ -33,7 +33,7 @@ fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
 fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut said = String::new();
     let mut buffer = [0; 4096];
-    // Use a deadline, because heartbeats prevent a read timeout.
+    // A read timeout would never fire, because heartbeats keep arriving. So use an overall deadline.
     let end = Instant::now() + PATIENCE;
     while !said.contains(text) {
         assert!(Instant::now() < end, "timed out waiting for {text} in {said}");
@@ -96,7 +96,8 @@ fn vanished_clients_time_out_and_can_reconnect() {
             [reader, idler]
         });
         wire.cut().expect("the network should be cut");
-        // These tasks need the offers that the vanished framework holds.
+        // The framework that was cut off still holds the offers. New tasks can run only once the master has detected
+        // the dead connection and taken those offers back.
         let mut probe = Probe::connect(&cluster).await;
         check_service(&mut probe, "cut", 2).await;
         baseline.await_files(0);

@@ -28,7 +28,7 @@ fn tasks_of_one_image_share_one_pull() {
         let (manifests, blobs) = fixture.registry.downloads();
         (manifests - before.0, blobs - before.1)
     };
-    // The blobs are the configuration and one layer.
+    // All 50 tasks together download one manifest and two blobs: the image configuration and the only layer.
     assert_eq!(downloads(&fixture), (1, 2));
 
     fixture.registry.push_busybox("busybox", "touch new", &[]).expect("the image should be pushed");

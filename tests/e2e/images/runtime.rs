@@ -130,7 +130,7 @@ fn runs_docker_task_of_marathon() {
     );
     let status = client.end_of(&fixture.cluster, id);
     assert_eq!(status["state"], "TASK_FINISHED", "{status}");
-    // Clients of Mesos refuse unknown fields.
+    // Mesos clients reject unknown JSON fields, so the status must not contain `image`, a field that only Mezzo has.
     assert_eq!(status["container_status"].get("image"), None);
 }
 

@@ -38,8 +38,8 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
     );
 }
 
-/// Regression test: `/proc` was mounted over a volume that the user may not enter, so the check of the working
-/// directory skipped that volume.
+/// A task must not start in a directory whose parent its user may not enter. Regression test: a symlink placed such a
+/// parent, a volume, at `/proc`. procfs was then mounted over the volume, so the permission check missed it.
 #[test]
 fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
@@ -84,7 +84,8 @@ fn host_paths_must_be_allowed_by_the_agent() {
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
         "0"
     );
-    // Without an id-mapped mount, root in the image is an unprivileged user on the host.
+    // `config` was allowed without the `idmap` option. Root in the container therefore accesses it as an unprivileged
+    // host user, and cannot read a file that only the host's root may read.
     fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600))
         .expect("chmod should succeed");
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
@@ -241,10 +242,10 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         }
     }
 
-    // Regression test for an escape on Linux 6.1. Two tasks could together obtain a descriptor of the agent's work
-    // directory that bypassed the mounts that hide its content. File ownership did not protect the volume, because all
-    // tasks with an image use the same host user ids. So check that even the owner of the volume's files cannot reach
-    // them from the work directory.
+    // Regression test for an escape on Linux 6.1. Mounts hide the agent's work directory from tasks, but two
+    // cooperating tasks could obtain a descriptor of the directory beneath those mounts. File ownership did not stop
+    // them from reading this volume, because all tasks with an image share the same host user ids. So check that even
+    // the owner of the volume's files cannot reach them through the work directory.
     let work_dir = fixture.cluster.agent_work_dir();
     let table = "volumes/roles/db/data-1/table";
     let owner = fs::metadata(work_dir.join(table)).expect("the task should have written").uid();
@@ -256,8 +257,8 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     }
 }
 
-/// The Docker option `device` must reject paths below `/dev/shm` and `/dev/fd`. A task can plant symlinks there, and
-/// could so make the agent mount any host path.
+/// The Docker option `device` must reject paths below `/dev/shm` and `/dev/fd`. Otherwise a task could plant a symlink
+/// there and make the agent mount any host path.
 #[test]
 fn device_parameter_mounts_only_devices() {
     let fixture = Fixture::start(&[]);

@@ -16,23 +16,25 @@ use crate::schedule::{Step, Strike, Target, Trap};
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Timeout for a daemon to reach its fault point. After that, it is killed from outside.
+/// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills itself. After that
+/// time, the test kills the process.
 const TRAP_PATIENCE: Duration = Duration::from_millis(1500);
 
 /// The state of the kill test: the cluster, the workload that runs on it, and the number of kills so far.
 pub struct Arena {
-    /// Directory for files that do not belong to the cluster.
+    /// Directory for the file `seen`, in which the daemons list the fault points that they have reached.
     directory: TempDir,
     load: Load,
     cluster: Cluster,
-    /// Chooses the container to kill. The schedule cannot choose, because it does not know which containers will be
-    /// running.
+    /// Random number generator that picks the container to kill. The kill schedule cannot pick it in advance, because
+    /// it does not know which containers will be running.
     random: Random,
     pub kills: u32,
-    /// Number of kills that happened at a fault point.
+    /// Number of processes that killed themselves at a fault point, as opposed to being killed by the test.
     pub trapped: u32,
     traps: u32,
-    /// Allows the agent to exit once, because a fault point may kill the launcher during the agent's startup.
+    /// True if the agent may exit once without failing the test. The agent can exit if a fault point kills
+    /// `mezzo-launcher` while the agent is starting.
     agent_may_exit: bool,
 }
 
@@ -76,7 +78,7 @@ impl Arena {
     pub fn take(&mut self, step: &Step) -> Result<()> {
         match &step.strike {
             Strike::Moment { targets, after_ms } => {
-                // The schedule varies the time of the kill; this sleep does not wait for a condition.
+                // The schedule picks a random delay, so that kills hit the processes at different stages of their work.
                 std::thread::sleep(Duration::from_millis(*after_ms));
                 for target in targets {
                     self.kill(*target)?;
@@ -149,7 +151,8 @@ impl Arena {
         }
         self.kill(if daemon == Daemon::Master { Target::Master } else { Target::Agent })?;
         self.traps += 1;
-        // The process deletes this file as it dies, so the fault point fires only once.
+        // A process kills itself at the fault point only if it can delete this file. So at most one process dies, and a
+        // missing file shows that the fault point fired.
         let token = self.load.path(&format!("trap.{}", self.traps));
         File::create(&token).context("cannot create the fault point's token file")?;
         let points = format!("{}=kill@{}", trap.point, trap.hit);
@@ -166,7 +169,8 @@ impl Arena {
             self.kill(target)?;
         }
         if target != Target::Launcher {
-            // The daemon may have hit the fault point without having exited yet.
+            // Make sure that the daemon is dead before restarting it. It may have hit the fault point but not exited
+            // yet.
             self.kill_daemon(daemon)?;
         }
         self.revive(&[])

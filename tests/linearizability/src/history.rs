@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn rejects_non_linearizable_histories() {
-        // A lost write, which looks the same as a stale read.
+        // A read returns the initial value after a write has completed: either the write was lost or the read is stale.
         check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "overwritten value reappeared");
         check(&[(Read(7), 1, Some(2))], "never written");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::framework;
 use crate::random::fresh_seed;
 
-/// A cluster under load.
+/// A running cluster with a workload, into which a test program injects faults.
 pub trait Arena: Sized {
     /// Starts the cluster and a load generated from `seed`.
     ///
@@ -19,7 +19,8 @@ pub trait Arena: Sized {
     /// Returns the last lines of all logs.
     fn logs(&self) -> String;
 
-    /// Returns the paths of logs, journal and witness file, each with a unique name to save it under.
+    /// Returns the files to save after a failure, each with a unique name for its copy: the logs, the framework's
+    /// journal, and the witness file in which tasks record their start.
     fn files(&self) -> Vec<(PathBuf, String)>;
 }
 
@@ -50,8 +51,8 @@ enum Command {
 }
 
 impl Harness {
-    /// Starts the cluster and calls `strike` to inject faults. On failure, prints the error, and `command` with the
-    /// seed to reproduce it.
+    /// Starts the cluster and calls `strike` to inject faults. On failure, prints the error and a command line that
+    /// reproduces the run: `command` with this run's seed.
     pub fn run<A: Arena>(
         self,
         command: &str,

@@ -14,7 +14,7 @@ const SHOWN: usize = 20;
 
 /// A task workload on a cluster. Dropping it kills the framework process.
 pub struct Load {
-    /// Directory for the files of the framework and its tasks.
+    /// Directory for the framework's log and journal, and for the file in which tasks record their start.
     directory: PathBuf,
     masters: String,
     seed: u64,
@@ -44,7 +44,8 @@ impl Load {
         self.directory.join(name)
     }
 
-    /// Returns path and name of the framework's log, the journal and the witness file.
+    /// Returns the path and the file name of three files: the framework's log, the framework's journal of launches and
+    /// status updates, and the witness file, in which each task records its start.
     pub fn files(&self) -> [(PathBuf, String); 3] {
         ["framework.log", "journal", "witness"].map(|name| (self.path(name), name.to_owned()))
     }
@@ -108,8 +109,8 @@ impl Load {
         self.verdict.finished()
     }
 
-    /// Tells the framework to stop launching and to kill the long-running tasks. The load is over when it [is
-    /// settled](Self::is_settled).
+    /// Tells the framework to stop launching tasks and to kill the long-running tasks. Does not wait:
+    /// [`is_settled`](Self::is_settled) returns true once all tasks have ended.
     pub fn stop(&self) -> Result<()> {
         File::create(self.path("stop")).context("cannot stop the load").map(drop)
     }
@@ -159,7 +160,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        // The framework may have exited already.
+        // Ignore the error, because the framework may have exited already.
         let _ = self.kill();
     }
 }

@@ -61,11 +61,12 @@ impl Kind {
                 task.shell(format!("{begin}; sleep {seconds}; exit {code}"))
             }
             Kind::Signals { signal } => {
-                // Exercise the fetcher too, with a file that always exists.
+                // Give this kind of task a URI, so that the test also covers the fetcher. The URI names the framework's
+                // log, because that file always exists.
                 let file = witness.with_file_name("framework.log");
                 task.uri(file.display().to_string()).shell(format!("{begin}; kill -{signal} $$"))
             }
-            // `tail` buffers all bytes that it may have to print.
+            // Exceed the memory limit: `tail -c` must keep the last 900 MB of its input in memory.
             Kind::Hogs => task.shell(format!(
                 "{begin}; head -c 1000000000 /dev/zero | tail -c 900000000 > /dev/null"
             )),

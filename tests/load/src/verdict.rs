@@ -12,18 +12,20 @@ use crate::task::{self, Kind};
 pub struct Evidence {
     /// Number of times that each task started, according to the witness file.
     pub begun: BTreeMap<String, u32>,
-    /// Tasks that were in the witness file before the test read the framework's journal. The journal must therefore
-    /// contain their launches.
+    /// Tasks that had recorded their start in the witness file before the test read the framework's journal. The
+    /// framework records each launch before the task starts, so the journal must contain all these tasks.
     seen_before: BTreeSet<String>,
-    /// Tasks whose init the test killed.
+    /// Ids of the tasks whose container's init process the test killed on purpose.
     pub struck: BTreeSet<String>,
 }
 
 impl Evidence {
-    /// Loads two snapshots of the witness file (one task id per line), taken before and after reading the journal.
+    /// Loads two copies of the witness file, to which each task appends its id when it starts. `before` was read before
+    /// the framework's journal was read, and `after` afterwards.
     ///
-    /// The journal records a launch before the task starts, and its end afterwards. So every task in `before` must have
-    /// been launched, and every task that ran and ended must be in `after`.
+    /// The journal records a task's launch before the task starts, and the task's end after it has run. So the journal
+    /// must have a launch for every task in `before`. And every task that ran and ended according to the journal must
+    /// be in `after`.
     pub fn read_witness(&mut self, before: &str, after: &str) {
         self.seen_before = before.lines().map(str::to_owned).collect();
         self.begun.clear();
@@ -149,15 +151,16 @@ impl History {
         self.updates.iter().find(|update| settles(update))
     }
 
-    /// Finds a lost, reordered or contradictory update.
+    /// Describes the first status update of this task that is out of order or contradicts an earlier update.
+    /// Returns `None` if there is no such update.
     fn order_breach(&self) -> Option<String> {
         let mut last: Option<&Update> = None;
         let mut seen = BTreeSet::new();
         let mut told: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
-            // Skip a late TASK_GONE or TASK_UNKNOWN from reconciliation. The master gives that answer once it has
-            // forgotten a task that has ended.
+            // Ignore a TASK_GONE or TASK_UNKNOWN from reconciliation if the task has already ended. It is no
+            // contradiction: the master forgets ended tasks, and then gives that answer.
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
@@ -165,9 +168,10 @@ impl History {
             {
                 continue;
             }
-            // `told` is a terminal state that the framework learned by reconciliation. That answer may overtake the
-            // agent's older updates. A non-terminal update from the agent may therefore still follow, unless
-            // `settles(told)` says that no more updates are expected. Any other change of state is a contradiction.
+            // `told` is a terminal state that the framework learned by reconciliation. A later update with a different
+            // state contradicts `told`, with one exception: the reconciliation answer may have overtaken older,
+            // non-terminal updates from the agent. That exception does not apply if `settles(told)` is true, which
+            // means that no further updates are expected.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
@@ -215,9 +219,9 @@ impl History {
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
-            // TASK_GONE without any update from an agent means that the agent never received the task. The master
-            // reports a lost launch as TASK_GONE in two cases: after a failover, or if the framework was disconnected
-            // when the loss was first reported.
+            // If no update came from an agent (only those have a UUID), TASK_GONE means that the launch never reached
+            // the agent. The master reports such a lost launch as TASK_GONE, not TASK_DROPPED, in two cases: after a
+            // master failover, or if the framework was disconnected when the loss was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
@@ -235,7 +239,8 @@ impl History {
         }
         let failed = ending.state == "TASK_FAILED";
         let by_signal = |signal| failed && ending.signal == Some(signal);
-        // The launcher or the container's init died before the command was known to run.
+        // True if the launch failed: the launcher or the container's init process died before the command was known to
+        // run.
         let interrupted = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
         let cut_short =
             struck && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
@@ -243,13 +248,14 @@ impl History {
             Kind::Exits { code: 0, .. } => ending.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && ending.exit_code == Some(code),
             Kind::Signals { signal } => by_signal(signal),
-            // The OOM killer may also kill the container's init while no agent is running to record the reason.
+            // Expect the memory limit as the reason. Also accept REASON_EXECUTOR_TERMINATED: the OOM killer may kill
+            // the container's init process while the agent is down, and then the real reason is not recorded.
             Kind::Hogs => {
                 let killed = ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
                 failed && reason.is_some_and(|reason| killed.contains(&reason))
             }
-            // The task's program does not exist. If the launch error itself got lost, the task fails with exit code 127
-            // ("command not found").
+            // The task's program does not exist, so expect a launch failure. If the report of that failure got lost,
+            // only the exit code is known, which is 127 ("command not found").
             Kind::Missing => interrupted || (failed && ending.exit_code == Some(127)),
             Kind::IsKilled | Kind::Stays => ending.state == "TASK_KILLED" && self.killing,
         };

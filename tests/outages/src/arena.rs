@@ -31,7 +31,7 @@ const FLAPS: u64 = 5;
 /// Number of attempts to compare the registries. Between attempts, the masters restart to catch up.
 const COMPARISONS: usize = 5;
 
-/// Measured durations by kind of outage.
+/// Measured recovery times, by kind of outage.
 pub type Durations = BTreeMap<Outage, Vec<Duration>>;
 
 /// The state of the outage test: the masters, the agents, the workload, and the measured recovery times.
@@ -55,7 +55,7 @@ impl mezzo_tests_load::Arena for Arena {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-outages-").tempdir();
         let directory = directory.context("cannot create a temporary directory")?;
-        // Tasks must be able to reach the witness file in this directory.
+        // Let all users enter the directory, because each task records its start in a file below it (the witness file).
         std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))?;
         let network = Arc::new(Network::new(HOSTS)?);
         let masters = Masters::start(Arc::clone(&network), directory.path())?;
@@ -107,8 +107,7 @@ impl Arena {
     /// Starts and ends one outage. Checks that the cluster serves afterwards, and during the outage if it should.
     pub fn take(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, lasts_ms, follower } = *step;
-        // The two sleeps in this function give the outage its random start time and length. They do not wait for
-        // a condition.
+        // The two sleeps in this function are deliberate: they set the outage's random start time and its length.
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.until_led()?;
         let follower = (leader + follower) % MASTERS;
@@ -252,8 +251,8 @@ impl Arena {
         Ok((self.load.tally(), sum))
     }
 
-    /// Compares the masters' registries. Followers learn of the last commit slightly later, so this retries: a lag
-    /// disappears, while a real difference remains.
+    /// Stops the masters and checks that their stores hold the same registry. If the registries differ, restarts the
+    /// masters and tries again, because a follower may just not have learned of the last commit yet.
     fn same_registries(&mut self) -> Result<()> {
         let mut difference = None;
         for _ in 0..COMPARISONS {

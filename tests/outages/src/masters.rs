@@ -149,7 +149,7 @@ impl Masters {
         Some(MasterStatus {
             leads: metric("master/elected")? == 1.0,
             term: metric("registrar/log/term")? as u64,
-            // Only the leader has agents.
+            // Default to 0 if the metric is missing. Agents connect only to the leader.
             agents: metric("master/slaves_active").unwrap_or_default() as u64,
         })
     }
@@ -202,7 +202,7 @@ impl Drop for Masters {
         for member in &mut self.members {
             member.throttle = None;
             if let Some(mut process) = member.process.take() {
-                // The master may have exited already.
+                // Ignore errors, because the master may have exited already.
                 let _ = process.kill();
                 let _ = process.wait();
             }

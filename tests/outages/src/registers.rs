@@ -15,13 +15,15 @@ use serde_json::{Value, json};
 
 use crate::request::{Answer, RequestError, request};
 
-/// Number of registers. It is small, so that clients contend.
+/// Number of registers, which are the role weights that the clients read and write. The number is small, so that
+/// clients often access the same register concurrently.
 const REGISTERS: u64 = 5;
 const CLIENTS: u64 = 4;
 /// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// Request timeout. It is just above the one second that a master waits for a leader before it returns an error.
+/// Request timeout. A master that knows no leader waits one second for an election and then returns an error. The
+/// timeout is slightly longer, so that the client receives that error.
 const LIMIT: Duration = Duration::from_millis(1200);
 /// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.
 const PAUSE: Duration = Duration::from_millis(15);
@@ -34,7 +36,7 @@ struct Shared {
     masters: Vec<SocketAddr>,
     begin: Instant,
     next_value: AtomicU64,
-    /// Start time of the latest successful write.
+    /// Time at which the latest successful write was sent, in nanoseconds since `begin`.
     served: AtomicU64,
     stops: AtomicBool,
 }
@@ -46,7 +48,7 @@ pub struct Registers {
     clients: Vec<JoinHandle<Result<Vec<Seen>>>>,
 }
 
-/// A register's number, and a read or write that a client made on that register.
+/// A recorded read or write, with the number of the register (the weight of one role) that it accessed.
 type Seen = (u64, Operation<u64>);
 
 /// Operation counts of all clients.
@@ -77,7 +79,7 @@ impl Registers {
         Registers { shared, clients }
     }
 
-    /// Returns the current time for [`served_since`](Self::served_since).
+    /// Returns the nanoseconds since the clients started. Pass the value to [`served_since`](Self::served_since).
     pub fn now(&self) -> u64 {
         self.shared.now()
     }
@@ -99,10 +101,10 @@ impl Registers {
         }
     }
 
-    /// Stops the clients and checks their history.
+    /// Stops the clients and checks the reads and writes that they recorded.
     ///
     /// # Errors
-    /// Fails if the history is not linearizable.
+    /// Fails if those operations are not linearizable.
     pub fn close(&mut self) -> Result<OperationCounts> {
         self.shared.stops.store(true, Ordering::Relaxed);
         let mut sum = OperationCounts { writes: 0, reads: 0, unknown: 0 };
@@ -126,7 +128,7 @@ impl Drop for Registers {
     fn drop(&mut self) {
         self.shared.stops.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
-            // The client's history is no longer needed.
+            // Ignore the client's result (its recorded operations or its error), because nothing checks it any more.
             let _ = client.join();
         }
     }
@@ -153,8 +155,8 @@ enum Outcome {
 struct Client {
     shared: Arc<Shared>,
     random: Random,
-    /// The client's id in the history of operations. A write with an unknown outcome counts as pending forever, so the
-    /// client continues under a new id after such a write.
+    /// The client's id in the history that is checked for linearizability. Each id stands for one sequential client.
+    /// A write with an unknown outcome stays pending forever, so the client takes a new id after such a write.
     id: u64,
     /// Index of the master that the client calls.
     at: usize,
@@ -268,7 +270,7 @@ fn role(register: u64) -> String {
 fn weights(body: &str) -> Option<BTreeMap<String, u64>> {
     let answer: Value = serde_json::from_str(body).ok()?;
     let answer = answer.get("get_weights")?;
-    // Without any weights there is no list.
+    // The response omits `weight_infos` if no weight has been set.
     let infos = answer.get("weight_infos").and_then(Value::as_array).cloned().unwrap_or_default();
     let weight = |info: &Value| {
         let role = info.get("role")?.as_str()?.to_owned();

@@ -65,9 +65,10 @@ pub struct Step {
     pub outage: Outage,
     /// Delay after the cluster has recovered from the previous outage.
     pub after_ms: u64,
-    /// Minimum duration. If the cluster must serve during the outage, the outage lasts until it does.
+    /// Minimum duration of the outage. An outage that the cluster should tolerate also continues until a client's write
+    /// has succeeded during the outage.
     pub lasts_ms: u64,
-    /// The affected follower, as an offset from the leader's index.
+    /// Selects the follower that the outage affects. Its index is `(leader + follower) % MASTERS`.
     pub follower: usize,
 }
 

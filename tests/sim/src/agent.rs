@@ -22,14 +22,15 @@ use crate::rng::Rng;
 use crate::store::Store;
 use crate::world::{EPOCH_NS, MS, SimEvent, World};
 
-/// Interval at which unsynced records are flushed to disk (`crates/store`).
+/// Interval at which the simulated store flushes unsynced records to disk. It models the periodic flush of the real
+/// store in `crates/store`.
 const FLUSH_NS: u64 = 200 * MS;
 
 /// An action to run once the records that it depends on are durable.
 #[derive(Debug)]
 enum Action {
     Effect(Box<Effect>),
-    /// Removes a container's exit file after its record was deleted.
+    /// Removes the file that holds a container's exit status, after the container's record was deleted from the store.
     Forget(ContainerId),
 }
 
@@ -66,7 +67,7 @@ pub(crate) struct AgentProcess {
 }
 
 impl Agent {
-    /// Adds one CPU and a marker attribute, effective at the agent's next start.
+    /// Adds one CPU and one new attribute to the agent's configuration. Both take effect at the agent's next start.
     pub(crate) fn grow(&mut self) {
         let cpus = self.info.resources.iter_mut().find(|resource| resource.name == "cpus");
         let Some(scalar) = cpus.and_then(|resource| resource.scalar.as_mut()) else { return };
@@ -226,8 +227,8 @@ impl World {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
                 if matches!(message, ToAgent::Refused(_)) {
-                    // The master's `Refused` message may order the agent to shut down. Tell the invariant checkers that
-                    // the agent is leaving the cluster.
+                    // A `Refused` message from the master may order the agent to shut down. So tell the invariant
+                    // checkers to treat the agent as leaving the cluster.
                     self.watch.see(&Fact::Leaves { agent: number });
                 }
                 self.watch.see(&Fact::Obeys { agent: number, message });
@@ -405,9 +406,9 @@ impl World {
                 self.watch.see(&Fact::Registered { agent: number, term });
             }
             Effect::View(_) => {}
-            // Simulated tasks have no checks.
+            // Ignore the effect, because simulated tasks define no health checks or other checks.
             Effect::Check { .. } => {}
-            // Simulated frameworks use no executors.
+            // Ignore the effects that concern executors, because simulated frameworks launch only command tasks.
             Effect::Update { .. }
             | Effect::ExecutorAnswer { .. }
             | Effect::ExecutorEvent { .. }

@@ -22,7 +22,7 @@ pub enum Fact<'a> {
     Step { now_ns: u64, waiting: usize },
     /// A master became leader and recovered from the log.
     Leads { master: usize, term: u64, registry: &'a Registry },
-    /// A master published a change to its view, the copy of its state that serves read requests.
+    /// A master updated its view, which is the copy of its state from which it answers read-only API requests.
     View { master: usize, change: &'a ViewChange },
     /// A command is durable and has been applied to `registry`.
     Committed { command: &'a Command, registry: &'a Registry },
@@ -37,7 +37,7 @@ pub enum Fact<'a> {
     Recorded { agent: usize, change: &'a Change },
     /// An agent sends a message. `written` holds the records that survive a crash of the process.
     Reports { agent: usize, message: &'a ToMaster, written: &'a Records },
-    /// An agent's core receives a message.
+    /// An agent's state machine receives a message from a master.
     Obeys { agent: usize, message: &'a ToAgent },
     /// An agent accepts the master of this term as leader.
     Registered { agent: usize, term: u64 },
@@ -51,7 +51,7 @@ pub enum Fact<'a> {
     Began { agent: usize, container: &'a ContainerId, key: &'a TaskKey, resources: &'a Resources },
     /// A container's command ended.
     Ended { agent: usize, container: &'a ContainerId, success: bool },
-    /// A container exceeded a limit.
+    /// A container exceeded its memory limit.
     Limited { agent: usize, container: &'a ContainerId },
     /// A task exceeded its time limit.
     TimeOver { agent: usize, container: &'a ContainerId },
@@ -63,7 +63,8 @@ pub enum Fact<'a> {
     Calls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
     /// A volume's directory and data are removed. `flushed` holds the records that survive power loss.
     Removes { agent: usize, volume: &'a Resource, flushed: &'a Records },
-    /// A task writes to a volume. `found` is the number of writes so far, if the volume exists.
+    /// A task writes to a volume. `found` is the volume's count of writes, including this write, or `None` if the
+    /// volume's directory does not exist.
     Writes { agent: usize, volume: &'a Resource, found: Option<u64> },
     /// An operator asks to kill a task.
     OperatorKills { key: TaskKey },

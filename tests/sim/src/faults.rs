@@ -248,7 +248,8 @@ impl World {
         self.note(format_args!("fault injection has ended"));
         self.settling = true;
         self.declines_until = self.now_ns + DECLINES_NS;
-        // Sometimes tear down a framework at the end, to check that connected agents learn of it.
+        // In some runs, tear down a framework after the faults have ended. This checks that connected agents learn of
+        // the teardown.
         if self.faults.rng.chance(30) {
             let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
             let at = self.now_ns + DECLINES_NS / 2;

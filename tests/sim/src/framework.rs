@@ -83,7 +83,8 @@ pub(crate) struct Framework {
     pub(crate) life: u64,
     /// The framework will not subscribe again.
     pub(crate) gone: bool,
-    /// A teardown is scheduled, so the framework does not kill its tasks itself.
+    /// True if an operator is scheduled to tear down this framework at the end of the run. The framework then does not
+    /// kill its own tasks, so that the teardown has to kill them.
     pub(crate) doomed: bool,
     pub(crate) suppressed: bool,
     pub(crate) tasks: BTreeMap<String, Known>,
@@ -296,7 +297,8 @@ impl World {
         framework.subscribed = true;
         for task in framework.tasks.values_mut() {
             task.confirmed = true;
-            // Allow KILL to be sent again, because a KILL on the previous subscription may have been rejected.
+            // Let the framework send KILL for this task again. The master may have rejected a KILL that was sent before
+            // the framework resubscribed.
             task.killed = false;
         }
         self.reconcile(number);

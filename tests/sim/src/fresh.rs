@@ -1,4 +1,4 @@
-//! Seeds that differ in every test run: [`fresh_seeds`].
+//! Generates seeds from the clock, so that every test run simulates new cases. See [`fresh_seeds`].
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -8,7 +8,8 @@ const MOST: u64 = 500;
 /// Yields seeds derived from the clock until `time` has passed. Prints the first seed.
 pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    // Choose a seed that is short enough to retype and does not overlap the fixed seeds.
+    // Choose a first seed that is short enough to retype. The offset keeps it above the fixed seeds, which tests count
+    // up from 0.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds start at {first}");
     let begin = Instant::now();

@@ -6,7 +6,8 @@ use mezzo_agent_container::{Ending, Observed};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
-/// The behaviour of a task's command. It is encoded in `command.value`, so the host needs no side channel.
+/// The behaviour of a simulated task's command. The framework encodes it in the task's `command.value`, and the
+/// simulated host parses it from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behaviour {
     /// Run time. If unset, the command runs until it is killed.
@@ -23,7 +24,8 @@ impl Behaviour {
         v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
     }
 
-    /// Parses a task's command. An unrecognised command exits successfully at once.
+    /// Parses the behaviour from the task's command string. If the string cannot be parsed, the simulated command exits
+    /// at once with code 0.
     pub fn of(task: &v1::TaskInfo) -> Self {
         let value = task.command.as_ref().map(|command| command.value()).unwrap_or_default();
         let mut words = value.split(' ');

@@ -20,7 +20,7 @@ pub(crate) struct Log {
     /// Time at which the last entry becomes durable.
     last: u64,
     rng: Rng,
-    /// Time until which the disk is stalled.
+    /// Time until which the log's simulated disk is stalled. New entries do not become durable before then.
     pub(crate) stalled_until: u64,
     latency_max_ns: u64,
 }
@@ -29,8 +29,8 @@ impl Log {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let latency_max_ns = rng.skewed(100_000, 100_000_000);
-        // Choose the registry format at random, to cover both kinds of agent re-registration. Format 1 uses full task
-        // lists; format 2 and later use digests.
+        // Choose the registry's format version at random, because it decides how agents re-register. With format 1 an
+        // agent sends its full task list. With format 2 and later it may send only a hash of that list.
         let format = PutFormat { format: if rng.chance(50) { 1 } else { 2 } };
         Log {
             registry: Registry { counters, format, ..Registry::default() },

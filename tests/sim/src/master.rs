@@ -41,7 +41,7 @@ pub(crate) struct MasterProcess {
     persisted: Position,
     started_ns: u64,
     wake: Option<u64>,
-    /// Calls that wait for their answer.
+    /// Ids of the framework and operator calls that the master has not answered yet.
     requests: BTreeSet<RequestId>,
     next_request: u64,
 }
@@ -200,8 +200,8 @@ impl World {
                     self.watch.see(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) => {}
-                // A master halts rather than remove more agents than its limit allows. The simulation sets that limit
-                // to 100%, so a halt is a bug.
+                // A master halts if it would otherwise remove a larger share of its agents than the configured limit
+                // allows. The simulation sets that limit to 100%, so a halt is a bug.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),
             }
         }
@@ -211,7 +211,8 @@ impl World {
                     process.in_flight.push_back(process.persisted);
                     self.queue.push(at, SimEvent::Durable { master: process.number });
                 }
-                // This master was deposed, so its entries never commit.
+                // The log refused the entry because this master was deposed. The entry stays in `in_flight` and never
+                // commits.
                 None => process.in_flight.push_back(process.persisted),
             }
         }

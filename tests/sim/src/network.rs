@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::rng::Rng;
 
-/// A connection id, unique within a run. Both cores use it as their link or stream id.
+/// A connection id, unique within a run. The state machines of master and agent also use it as their id for the
+/// connection: the link id for an agent's connection, and the stream id for a framework's subscription.
 pub(crate) type ConnId = u64;
 
 /// One end of a connection. The near end is the agent or framework that connected.

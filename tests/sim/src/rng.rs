@@ -35,8 +35,8 @@ impl Rng {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Returns a number that is uniform over the orders of magnitude between `low` and `high`, which must be positive.
-    /// Most values are small and a few are large, like disk and network latencies.
+    /// Returns a random number in `low..=high` from a roughly log-uniform distribution. Most values are small and a few
+    /// are large, like disk and network latencies. Both bounds must be positive.
     pub fn skewed(&mut self, low: u64, high: u64) -> u64 {
         let doublings = u64::from(64 - (high / low.max(1)).leading_zeros());
         let top = low.max(1) << self.below(doublings.max(1)).min(40);

@@ -11,8 +11,8 @@ use crate::world::{MS, World};
 /// Default number of faults in a run.
 pub const STEPS: u64 = 300;
 
-/// Virtual time that the cluster has to converge after the last fault. It exceeds the sum of the longest timeouts: ten
-/// minutes between update retries, and ten minutes for framework failover.
+/// Virtual time within which the cluster must converge after the last fault. It exceeds the sum of the longest
+/// timeouts: ten minutes between retries of a status update, and ten minutes for framework failover.
 const SETTLES_WITHIN_NS: u64 = 3_600_000 * MS;
 
 /// Interval between convergence checks.
@@ -21,7 +21,7 @@ const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 /// The kind of simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// The cores of master, agent and allocator, over a model of the log.
+    /// Runs the real state machines of master, agent and allocator, with a simulated log in place of raft.
     Cores,
     /// Groups of masters with the real replicated log; see [`masters`].
     Masters,
@@ -52,7 +52,8 @@ pub struct Outcome {
     pub steps: u64,
     pub failure: Option<Failure>,
     pub trace: Trace,
-    /// Number of launches, or of reads and writes. It shows that the run did real work.
+    /// Number of task launches for `Tier::Cores`, or of client reads and writes for `Tier::Masters`. Tests use it to
+    /// check that the run was not idle.
     pub work: u64,
     pub virtual_ms: u64,
 }

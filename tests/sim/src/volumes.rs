@@ -71,8 +71,8 @@ impl World {
     }
 }
 
-/// Returns true if the volume was created by an offer operation. Returns false for a statically configured volume,
-/// which has no simulated directory.
+/// Returns true if a CREATE operation made the volume. Returns false for a volume from the agent's configuration, for
+/// which the simulation keeps no directory.
 fn is_made_by_operation(volume: &Resource) -> bool {
     volume.reservations.iter().any(|level| level.kind == ReservationKind::Dynamic)
 }

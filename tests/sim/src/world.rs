@@ -400,8 +400,9 @@ impl World {
         });
     }
 
-    /// Returns true if no machine uses this agent id any more: the agent lost power before the id was flushed, or left
-    /// without the master noticing. Its tasks stay unreachable until an operator marks it as gone.
+    /// Returns true if no machine uses this agent id any more. That happens if the agent lost power before it had
+    /// flushed the id to disk, or if it left the cluster without the master noticing. The tasks under this id stay
+    /// unreachable until an operator marks the agent as gone.
     pub(crate) fn is_abandoned(&self, id: &str) -> bool {
         !self.agents.iter().any(|agent| {
             let process = agent.process.as_ref();

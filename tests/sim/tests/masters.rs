@@ -7,7 +7,7 @@ use mezzo_tests_sim::invariants::deterministic;
 use mezzo_tests_sim::masters::{Disks, run};
 use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds};
 
-/// Seeds that are the same in every run.
+/// Number of fixed seeds, which every test run simulates.
 const FIXED: u64 = 100;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(20);
@@ -41,7 +41,7 @@ fn same_seed_gives_same_trace() {
     }
 }
 
-/// Validates the simulated disks against the real storage engine.
+/// Checks that the simulated disks behave like real RocksDB: the same seed must give the same trace on both.
 #[test]
 fn simulated_disks_and_rocksdb_give_same_trace() {
     for seed in 0..5 {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run};
 
-/// Seeds that are the same in every run.
+/// Number of fixed seeds, which every test run simulates.
 const FIXED: u64 = 300;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);

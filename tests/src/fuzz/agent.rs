@@ -23,8 +23,9 @@ fn config() -> Config {
     Config::new(info, "0.1.0", "boot", "10.0.0.1")
 }
 
-/// Checks that the agent recovers from arbitrary records or returns an error. Invariants are not checked: an agent's
-/// records are only inconsistent after disk corruption, which the store detects.
+/// Checks that recovery from arbitrary checkpoint records either succeeds or returns an error, but never panics. The
+/// agent's invariants are not checked, because fuzzed records may contradict each other. Real records do so only after
+/// disk corruption, which the store detects.
 pub(super) fn records(data: &[u8]) {
     let mut checkpoint = Checkpoint::default();
     let mut observed = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! The unpacker of image layers. Without root, unpacking ends at the first entry, because it cannot set the owner.
+//! Fuzzes the unpacker of image layers. Run it as root: otherwise the unpacker cannot set file owners, and stops at the
+//! first entry of each archive.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -10,14 +11,15 @@ use mezzo_agent_images::{UnpackLimits, unpack};
 const LIMITS: UnpackLimits =
     UnpackLimits { entries_max: 100, bytes_max: 1 << 20, allow_devices: false };
 
-/// Creates a tree with every kind of entry, and with links that lead out of a layer.
+/// Shell script that creates a directory tree with many kinds of tar entries, including symlinks that point outside the
+/// tree.
 const TREE: &str = r#"
     mkdir -p a/b; echo one >a/b/file; ln a/b/file hard; mkfifo pipe; touch a/.wh.gone a/b/.wh..wh..opq
     ln -s ../outside out; ln -s .. up; ln -s /a/b absolute; touch "$(printf %0120d 0)"
     truncate -s 64K sparse; echo end >>sparse"#;
 
-/// Checks that an archive changes nothing outside its layer. It is unpacked twice, so that the second layer meets the
-/// links and directories of the first.
+/// Checks that unpacking an archive changes nothing outside the layer's directory. The archive is unpacked twice, as a
+/// lower and an upper layer, to check that the lower layer's links and directories offer no way out either.
 pub(super) fn archive(data: &[u8]) {
     let archive = with_valid_checksums(data);
     let root = tempfile::tempdir().expect("a temporary directory should be created");
@@ -52,7 +54,8 @@ fn with_valid_checksums(data: &[u8]) -> Vec<u8> {
     archive
 }
 
-/// Returns archives of [`TREE`] in each format of GNU tar. Some also have entries below the links.
+/// Returns archives of [`TREE`] in several formats of GNU tar. One archive also has entries whose paths go through the
+/// symlinks, in an attempt to write outside the layer.
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let formats = [
         "--format=gnu",

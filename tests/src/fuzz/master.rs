@@ -69,8 +69,8 @@ pub(super) fn inputs(data: &[u8]) {
             }
             1 => {
                 let Ok(message) = decode_checked::<AgentToMaster>(piece) else { continue };
-                // Stop checking the invariants after an arbitrary registration. The master trusts a registration, even
-                // if its tasks use more resources than the agent has.
+                // Stop checking the invariants once a fuzzed registration is sent, because it can legitimately break
+                // them. The master trusts a registration, even if its tasks use more resources than the agent has.
                 honest &= !matches!(&message.message, Some(ToMaster::Register(_)));
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(

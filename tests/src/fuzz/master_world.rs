@@ -45,7 +45,7 @@ pub(super) fn anything(data: &[u8]) {
     world.finish();
 }
 
-/// Applies arbitrary operations to outstanding offers.
+/// Fuzzes ACCEPT calls: a framework repeatedly accepts its offers with arbitrary operations.
 pub(super) fn operations(data: &[u8]) {
     let mut world = World::new(false);
     world.register();
@@ -79,7 +79,8 @@ struct Agent {
     tasks: BTreeMap<(String, String), (v1::TaskInfo, v1::TaskState)>,
     total: Resources,
     operations: BTreeMap<Vec<u8>, AgentOperation>,
-    /// Messages to send, oldest first. They are discarded if the link breaks.
+    /// Messages that the agent has yet to send to the master, oldest first. They are discarded if the connection
+    /// breaks.
     says: VecDeque<ToMaster>,
 }
 
@@ -220,7 +221,8 @@ impl World {
                 }
                 let framework = self.frameworks.iter_mut().find(|f| f.stream == Some(stream));
                 let Some(framework) = framework else { return };
-                // The framework may have been removed, so subscribe as a new framework next time.
+                // An ERROR event may mean that the master has removed the framework. Forget the id, so that the next
+                // SUBSCRIBE creates a new framework.
                 if event.error.is_some() {
                     framework.id = None;
                 }
@@ -432,7 +434,8 @@ impl World {
         } else {
             let bytes = message(".mezzo.internal.v1.AgentToMaster", &self.known, tape);
             match decode_checked::<AgentToMaster>(&bytes).map(|message| message.message) {
-                // Skip random registrations and status updates, because the master trusts their content.
+                // Do not send random registrations or status updates. The master trusts their content, so they could
+                // break its invariants without a bug in the master.
                 Ok(Some(ToMaster::Register(_) | ToMaster::StatusUpdate(_)) | None) | Err(_) => {
                     return;
                 }
@@ -561,7 +564,8 @@ impl World {
         self.input(Input::Call { request, stream, call: Box::new(call), task_infos });
     }
 
-    /// Adds a framework's offers, and parts of their resources, to the dictionary of known values.
+    /// Adds the ids of a framework's offers, and portions of the offered resources, to `self.known`. Generated calls
+    /// prefer these values, so that they often refer to real offers.
     fn know_offers_of(&mut self, at: usize) {
         let Some(framework) = self.frameworks.get(at) else { return };
         let offers: Vec<v1::OfferId> = framework.offers.iter().map(|o| o.id.clone()).collect();

@@ -92,14 +92,15 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
         !text.contains(&b'\n'),
         "the JSON contains a newline, which some clients treat as the end of a record"
     );
-    // Mesos' JSON mapping cannot represent NaN.
+    // Skip the JSON round trip if the message contains NaN, which Mesos' JSON mapping cannot represent.
     if !String::from_utf8_lossy(&text).contains("NaN") {
         fixpoint(&message);
     }
     Some(message)
 }
 
-/// Checks that the JSON text is stable after the first encoding, which adds the defaults.
+/// Checks that encoding as JSON, decoding and encoding again yields the same text. The messages themselves are not
+/// compared, because the encoding fills in default values.
 fn fixpoint<M: JsonMessage + PartialEq + Debug>(message: &M) {
     let text = mapping::to_vec(message);
     let again: M = match mapping::from_slice(&text) {

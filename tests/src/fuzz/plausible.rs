@@ -49,7 +49,7 @@ impl<'a> Tape<'a> {
 /// A dictionary of known values, which the generator prefers to random values.
 #[derive(Default)]
 pub(super) struct Known {
-    /// Encoded messages, by full name.
+    /// Known values for message-typed fields, protobuf-encoded, by the full name of the message type.
     pub(super) messages: BTreeMap<&'static str, Vec<Vec<u8>>>,
     /// String and bytes values, by field name.
     pub(super) texts: BTreeMap<&'static str, Vec<Vec<u8>>>,
@@ -137,7 +137,8 @@ impl Generator<'_> {
         }
     }
 
-    /// Picks a value for the message's `type` field, if any. Returns the value and the name of the matching field.
+    /// Picks a value for the message's `type` field, if it has that field. Returns the enum number and the name of the
+    /// field that holds the data for this type, such as `accept` for `ACCEPT`.
     fn kind(&self, message: &DescriptorProto, tape: &mut Tape<'_>) -> Option<(i32, String)> {
         let field = message.field.iter().find(|field| field.name() == "type")?;
         let values = &DESCRIPTORS.enums.get(field.type_name())?.value;
@@ -166,7 +167,8 @@ impl Generator<'_> {
             (".mezzo.v1.TaskInfo", "command", _) => Some(192),
             (".mezzo.v1.TaskInfo", "executor", _) => Some(64),
             (_, "resources" | "value" | "tasks", _) => Some(192),
-            // Rarely set a body field that does not match the message's `type`.
+            // This field belongs to another `type` than the chosen one, such as `kill` in an ACCEPT call. Set it only
+            // rarely.
             (_, _, Some(false)) if field.r#type() == Type::Message && depth == 0 => Some(4),
             _ => None,
         };

@@ -150,7 +150,8 @@ macro_rules! vectors {
     };
 }
 
-/// The conformance vectors: name, JSON and hexadecimal bytes, three lines each.
+/// Sample messages from the conformance tests. Each sample has three lines: its name, its JSON, and its protobuf
+/// encoding in hexadecimal.
 const CALLS: [&str; 4] = vectors!["scheduler.Call", "executor.Call", "master.Call", "agent.Call"];
 const ANSWERS: [&str; 6] = vectors![
     "scheduler.Event",
@@ -438,7 +439,8 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Returns random inputs of increasing length, for the targets that read their input as a sequence of decisions.
+/// Returns random inputs of increasing length. They seed the fuzz targets that do not parse their input, but use each
+/// byte to choose the next action or value.
 pub(super) fn tapes() -> Vec<Vec<u8>> {
     (1..=24).map(|seed| Rng::new(seed).bytes(400 * seed as usize)).collect()
 }

@@ -7,10 +7,11 @@ pub(super) fn resources(data: &[u8]) {
     let sent = Resources::from_proto(&read.to_proto())
         .expect("the generated protobuf messages should be valid");
     assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
-    // JSON can describe disks and volumes, but the text format cannot.
+    // The input is either JSON or the text format. Only the latter must survive being printed as text, because the text
+    // format cannot describe the disks and volumes that JSON can.
     let is_text = !text.trim_start().starts_with(['[', '{']);
     let printed = read.to_string();
-    // Long text is truncated when printed.
+    // Parse the printed text back only if it is complete. Printing truncates long text and ends it with `…`.
     if is_text && !read.is_empty() && !printed.ends_with('…') {
         match Resources::parse(&printed, "*") {
             Ok(again) => assert_eq!(again, read, "{text:?} was printed as {printed:?}"),

@@ -66,7 +66,7 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
     let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
     ensure!(said.contains(reason), "expected {reason} in the output: {}", said.trim());
     ensure!(!output.status.success(), "the task failed, but `mezzo run` exited with 0");
-    // Further lines may contain memory statistics.
+    // Return only the line that reports the failure. The other lines may contain memory statistics.
     let line = said.lines().find(|line| line.contains("hog failed"));
     let line = line.with_context(|| format!("no failure was reported: {}", said.trim()))?;
     Ok(line.trim().trim_start_matches("error: ").to_owned())

@@ -131,7 +131,7 @@ impl Cluster {
     pub fn mezzo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         use std::os::unix::process::CommandExt;
         let mut command = Command::new(&self.mezzo);
-        // A separate process group keeps Ctrl-C from the child, so that the demo can clean up in order.
+        // Use a separate process group, so that Ctrl-C does not reach the child. The demo stops its children itself.
         command.args(arguments).env("MEZZO_MASTER", self.address()).process_group(0);
         command.stdin(Stdio::null());
         command

@@ -20,7 +20,7 @@ pub fn check(page: &str) -> Result<()> {
         write(&directory.path().join(name), saved_file(page, name)?)?;
     }
     write(&directory.path().join("tests.yml"), RULE_TESTS)?;
-    // conda-forge's Prometheus package lacks promtool.
+    // Take promtool from Debian's `prometheus` package, because conda-forge's package does not include it.
     let program = host::find_or_unpack("promtool", "prometheus")?;
     for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "tests.yml"]] {
         let mut promtool = Command::new(&program);
@@ -30,7 +30,8 @@ pub fn check(page: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the first YAML block after the words "this as `name`".
+/// Returns the content of the file `name` that `page` tells the reader to save. That is the first YAML block after a
+/// phrase such as "Save this as `name`".
 fn saved_file<'a>(page: &'a str, name: &str) -> Result<&'a str> {
     let words = format!("this as `{name}`");
     page.split_once(words.as_str())

@@ -49,7 +49,7 @@ fn has_anchor(html: &str, anchor: &str) -> bool {
     anchor.is_empty() || html.contains(&format!(" id=\"{anchor}\""))
 }
 
-/// Resolves a link on `page` to a path relative to the root. Returns `None` if the link leaves the root.
+/// Resolves a link on `page` to a path relative to the site's root. Returns `None` if the link points outside the site.
 fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     if link.is_empty() {
         return Some(page.to_owned());

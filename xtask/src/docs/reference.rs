@@ -116,7 +116,8 @@ fn metric_table(scrapes: &str) -> String {
     let mut current = "";
     for line in scrapes.lines() {
         match Vec::from_iter(line.split(' '))[..] {
-            // The help text of a metric without labels is its name in Mesos.
+            // For a metric without labels, Mezzo puts the metric's Mesos name, such as `master/elected`, in the HELP
+            // line.
             ["#", "HELP", name, help] if help.contains('/') => {
                 metrics.entry(name).or_default().mesos_name = help;
             }

@@ -24,7 +24,8 @@ const IMAGES: (&str, &str) = ("docs/images.md", "# Container images");
 /// cluster.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
-/// The last lines of the script that starts three masters. On SIGTERM, they stop the daemons as the page describes.
+/// Shell code that is appended to the documented commands that start three masters and an agent. On SIGTERM, it stops
+/// the agent with SIGUSR1 and then the masters, as `docs/high-availability.md` describes.
 const STOP_ON_SIGTERM: &str =
     "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 

@@ -21,7 +21,8 @@ use crate::cargo;
 /// Time limit for one command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Commands that change the cluster. All other commands are repeated until their output matches.
+/// Commands that run only once, because they change the cluster. All other commands are retried until their output
+/// matches the page.
 const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
 
 /// The responses of `/metrics` after each command, concatenated. Some metrics exist only while a task runs.
@@ -166,7 +167,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the command that `build` returns for a new temporary directory.
+    /// Creates a temporary directory for the cluster, passes it to `build`, and starts the command that `build`
+    /// returns.
     pub(super) fn start(build: impl FnOnce(&Path) -> Command) -> Result<Cluster> {
         // Tasks that do not run as root must reach their sandboxes.
         let open = Permissions::from_mode(0o755);
@@ -177,7 +179,7 @@ impl Cluster {
         Ok(Cluster { process: process.context("cannot start the cluster")?, directory })
     }
 
-    /// Starts `mezzo dev` with these environment variables, and waits for the output that `start` expects.
+    /// Starts `mezzo dev` with these environment variables, and waits until it prints the output in `start.expected`.
     pub(super) fn dev(
         binaries: &Path,
         start: &Step<'_>,

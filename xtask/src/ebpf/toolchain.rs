@@ -69,7 +69,8 @@ impl Toolchain {
         if tools.join("bin/bpf-linker").exists() {
             return Ok(());
         }
-        // Build the linker outside the workspace, whose compiler settings do not suit it.
+        // Install bpf-linker into a directory of its own. Unset `RUSTFLAGS`, because flags meant for Mezzo may not suit
+        // it.
         let mut install =
             cargo::command(["install", "bpf-linker", "--locked", "--no-default-features"]);
         install

@@ -147,8 +147,8 @@ enum Accelerator {
 }
 
 impl Accelerator {
-    /// Selects KVM only if the Intel or AMD module is loaded. In a nested guest, `/dev/kvm` may open although a stock
-    /// kernel hangs on it.
+    /// Selects KVM only if `/dev/kvm` opens and `kvm_intel` or `kvm_amd` is loaded. Opening `/dev/kvm` is not enough:
+    /// if this host is itself a virtual machine, the device may open, but a stock guest kernel may hang under it.
     fn probe() -> Self {
         let driver = ["kvm_intel", "kvm_amd"]
             .iter()

@@ -18,7 +18,7 @@ use super::daemon::Daemon;
 use super::framework::{AGENT_RESOURCES, Framework};
 use super::system::System;
 
-/// Summary for the notes of the results.
+/// Describes how Mesos is configured. The text appears in the note of each benchmark result.
 pub const SETUP: &str =
     "Mesos 1.11 without isolation, with a substitute executor whose memory is not counted";
 
@@ -68,9 +68,11 @@ impl System for Mesos {
     }
 }
 
-/// Writes each substitute as a `#!` line that runs the subcommand of the same name in this program.
+/// Writes the scripts that replace Mesos' containerizer helper and executor. Each script is a single `#!` line that
+/// runs this benchmark program with the script's name as the subcommand.
 fn write_substitutes(directory: &Path) -> std::io::Result<()> {
-    // This program's own path may contain spaces or be too long for a `#!` line.
+    // The scripts refer to this program through a symlink, because its real path may contain spaces or be too long for
+    // a `#!` line.
     let link = directory.join("mezzo-benches");
     symlink(std::env::current_exe()?, &link)?;
     for name in [containerizer::NAME, executor::NAME] {

@@ -11,7 +11,7 @@ use super::client::Endpoint;
 use super::daemon::Daemon;
 use super::system::{SHELL, System, TASK_MEMORY_MIB};
 
-/// Summary for the notes of the results.
+/// Describes how Nomad is configured. The text appears in the note of each benchmark result.
 pub const SETUP: &str = "Nomad 1.11 without isolation (raw_exec), with its state in memory";
 
 const ADDRESS: &str = "127.0.0.1:4646";
@@ -27,8 +27,8 @@ impl Nomad {
         let directory = Daemon::directory()?;
         let config = directory.path().join("agent.hcl");
         std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
-        // As root, Nomad requires cgroups, and would use the same cgroup names as any other Nomad on the machine. In this
-        // user namespace Nomad runs as an ordinary user.
+        // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would use the same
+        // cgroup names as any other Nomad on the machine.
         let mut command = Command::new("unshare");
         command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
         command.args(["agent", "-dev", "-config"]).arg(config);

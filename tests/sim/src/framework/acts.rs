@@ -87,7 +87,8 @@ impl World {
         let framework = &mut self.frameworks[number];
         let mut kills = Vec::new();
         for (id, task) in &mut framework.tasks {
-            // Send KILL only once: the cluster is responsible for completing it.
+            // Kill the tasks that never exit on their own. Send each KILL only once, to check that the cluster
+            // completes a kill without retries from the framework.
             if !task.over && task.endless && task.confirmed && !task.killed {
                 task.killed = true;
                 kills.push((id.clone(), task.agent.clone()));
@@ -328,7 +329,8 @@ fn carve(left: &mut Vec<v1::Resource>, cpus: f64, mem: f64) -> Option<Vec<v1::Re
         let from = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
         let mut part = from.clone();
         part.scalar = Some(v1::value::Scalar { value: amount });
-        // Round to thousandths, which are exact in the resource algebra but not in an `f64`.
+        // Round to thousandths, the precision of Mesos resource amounts. This removes the error of the `f64`
+        // subtraction.
         let remaining = ((amount_of(from) - amount) * 1000.0).round() / 1000.0;
         from.scalar = Some(v1::value::Scalar { value: remaining });
         taken.push(part);

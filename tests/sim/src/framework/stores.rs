@@ -11,8 +11,8 @@ use super::Framework;
 const OPERATIONS_MAX: u64 = 60;
 
 impl Framework {
-    /// Generates random offer operations, such as RESERVE and CREATE, on `left`, the unused resources of an offer. Each
-    /// operation applies to the result of the previous operation.
+    /// Generates a list of random offer operations, such as RESERVE and CREATE. `left` holds the offer's unused
+    /// resources. It is updated after each operation, so that the next operation can build on the result.
     pub(super) fn operations(&mut self, left: &mut Vec<v1::Resource>) -> Vec<Operation> {
         let mut operations = Vec::new();
         if self.role == "*" || !self.rng.chance(60) {

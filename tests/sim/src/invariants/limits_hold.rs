@@ -1,8 +1,8 @@
-//! `limits-hold`: a task cannot exceed its limits, nor use what it was not given.
+//! `limits-hold`: a task cannot exceed its limits, nor use resources that it was not given.
 //!
-//! The simulation has no kernel, so it checks two things: the tasks on a host never use more resources than the host
-//! has, and no task is reported as terminal while its command runs. As in Mesos, the resources of a removed framework's
-//! tasks count as free immediately.
+//! The simulation has no kernel that could enforce limits, so it checks only the accounting. The tasks on a host must
+//! never hold more resources than the host has. No task may be reported as terminal, which frees its resources, while
+//! its command still runs. As in Mesos, the resources of a removed framework's tasks count as free immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ impl LimitsHold {
             }
         }
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
-        // Compare only the amounts and ignore reservations, because RESERVE and UNRESERVE may have changed those.
+        // Compare only the amounts and ignore reservations. RESERVE and UNRESERVE may have changed the reservations in
+        // the host's total, so they need not match the reservations of the running tasks.
         let amounts = total.quantities().contains(&used.quantities());
         match amounts && total.ports().contains(&used.ports()) {
             true => Ok(()),

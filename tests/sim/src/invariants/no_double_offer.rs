@@ -20,7 +20,7 @@ struct Claim {
     resources: Resources,
 }
 
-/// The offered and allocated resources, according to one master.
+/// One master's account of the agents' total resources, and of the resources that offers and tasks hold.
 #[derive(Debug, Default)]
 struct Books {
     totals: BTreeMap<String, Resources>,
@@ -54,9 +54,10 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // An exact match is not required. A task may use resources from an operation, such as RESERVE, that then
-        // failed. Those resources count as allocated until the agent rejects the task, but are not in the agent's
-        // total. So also accept the case that the amounts fit and the total contains the offered resources.
+        // The agent's total need not contain `out` (offered plus allocated resources) with the exact reservations. A
+        // task may have been launched on the result of an operation, such as RESERVE, that then failed. The task's
+        // resources count as allocated until the agent rejects the task, although the total never had them in that
+        // form. So it is enough if the amounts fit and the total contains the offered resources.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());
@@ -76,7 +77,7 @@ impl Books {
                 self.totals.remove(id.as_str());
             }
             ViewChange::Offer(news) => {
-                // Check the encoded offer, which the framework receives.
+                // Decode the offer from its wire format, so that the check sees exactly what the framework receives.
                 let offer = v1::Offer::decode(news.encoded.clone()).map_err(|e| e.to_string())?;
                 let agent = offer.agent_id.value.clone();
                 let resources = plain(&offer.resources);
@@ -127,8 +128,8 @@ impl Invariant for NoDoubleOffer {
         }
     }
 
-    /// Checks that no resources have leaked. At the end of a run no tasks run and frameworks hold their offers. Every
-    /// resource that some framework may use must therefore be in an offer.
+    /// Checks that no resources have leaked. At the end of a run, no tasks are running, and frameworks neither accept
+    /// nor decline their offers. So every resource that some framework may use must be in an outstanding offer.
     fn settled(&self, world: &World) -> Result<(), String> {
         let books = world.leader.and_then(|leader| self.masters.get(&leader));
         let books = books.ok_or("there is no leader")?;

@@ -17,15 +17,16 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct NoTaskLost {
-    /// The latest published state, by master and task.
+    /// The state that each master last reported for each task, by master index and task.
     states: BTreeMap<(usize, TaskKey), TaskState>,
     running: BTreeMap<(usize, ContainerId), TaskKey>,
     /// Tasks that the master reported as permanently ended.
     over: BTreeSet<TaskKey>,
 }
 
-/// Returns true if a terminal update that the master generates with this reason means that the task will never run
-/// again. Updates with other reasons, for an unreachable agent or an unknown task, may be corrected later.
+/// Returns true if a terminal update that the master itself generates with this reason is final: the task will never
+/// run again. Updates with other reasons, such as an unreachable agent or an unknown task, are not final, because the
+/// task may turn out to be still running.
 fn is_final(reason: Reason) -> bool {
     matches!(reason, Reason::AgentDisconnected | Reason::AgentRestarted)
 }

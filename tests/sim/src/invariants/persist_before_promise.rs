@@ -1,4 +1,5 @@
-//! `persist-before-promise`: state is persisted before it is announced, so that a crash cannot revoke it.
+//! `persist-before-promise`: masters and agents persist a state change before they tell another process about it.
+//! Otherwise a crash could undo a change that the other process already relies on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub(super) struct PersistBeforePromise {
     /// UUIDs of all status updates that an agent has ever persisted. Checking the agent's current records would not do,
     /// because an update may be deleted from them before it is sent.
     recorded: BTreeSet<Vec<u8>>,
-    /// Agents that have left the cluster, and have not yet launched a task under a new agent id.
+    /// Agents that are leaving or have left the cluster. An agent stays in this set until it launches a task under a
+    /// new agent id.
     leaving: BTreeSet<usize>,
 }
 
@@ -51,8 +53,9 @@ impl PersistBeforePromise {
                 let framework = FrameworkId::from(owner.map_or("", |id| id.value.as_str()));
                 let info = v1::TaskInfo::decode(run.task_info.as_ref()).unwrap_or_default();
                 let key = (framework, TaskId::from(&info.task_id));
-                // Accept a missing placement (the registry's record of the launch) if the framework was removed,
-                // because the removal deletes its placements.
+                // Before a master sends a launch, the registry must hold a record of that launch (a placement). The
+                // record may be missing if the framework was removed, because the removal deletes the framework's
+                // placements.
                 let removed = registry.frameworks.get(&key.0).is_none_or(|framework| {
                     framework.state() == framework_record::State::Completed
                 });
@@ -71,7 +74,9 @@ impl PersistBeforePromise {
             ToAgent::Acknowledge(acknowledge) => {
                 let Some(key) = self.terminal.get(acknowledge.uuid.as_ref()) else { return Ok(()) };
                 let key = (FrameworkId::from(key.0.as_str()), TaskId::from(key.1.as_str()));
-                // Another agent may have a task with the same id.
+                // Once an agent is told that a terminal update was acknowledged, the registry must no longer place the
+                // task on that agent. A placement on another agent is allowed: it belongs to a different launch with
+                // the same task id.
                 let own = self.ids.get(&agent);
                 let placed = registry.placements.get(&key);
                 match placed.is_some_and(|placement| Some(&placement.agent_id) == own) {
@@ -112,9 +117,9 @@ fn reports(
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
-                // The registration may contain an outdated task status, because the agent may have delayed the message
-                // until its new agent info was synced. So accept any status that was ever persisted. The agent reports
-                // the newer state in a separate status update.
+                // Accept any task status that the agent has ever persisted, not only the latest. The agent may have
+                // held back the `Register` message until its new agent info was synced, and the task's status may have
+                // changed meanwhile. The agent reports the newer status in a separate update.
                 let told = task.latest.as_ref();
                 let was = told.is_some_and(|status| recorded.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was) {
@@ -128,7 +133,8 @@ fn reports(
         ToMaster::StatusUpdate(update) => {
             let Some(status) = &update.status else { return Ok(()) };
             let key = (update.framework_id.clone(), status.task_id.value.clone());
-            // The only update that is never persisted is the answer to a kill of an unknown task.
+            // An agent must persist every status update before sending it. The one exception is its answer to a KILL of
+            // a task that it does not know, which is recognised by its reason and its missing container status.
             let answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
             match answer || recorded.contains(status.uuid()) {
@@ -191,8 +197,8 @@ impl Invariant for PersistBeforePromise {
                 Ok(())
             }
             Fact::Reports { agent, message, written } => {
-                // Skip the registration of an agent that is leaving the cluster. The message may have been queued
-                // before the agent deleted its id from its store.
+                // Do not compare the `Register` message of an agent that is leaving the cluster with the agent's store.
+                // The agent may have queued the message and then deleted its id from the store, so the two may differ.
                 let registers = matches!(message, ToMaster::Register(_));
                 match registers && self.leaving.contains(agent) {
                     true => Ok(()),
@@ -215,9 +221,9 @@ impl Invariant for PersistBeforePromise {
                         self.leaving.remove(agent);
                         Ok(())
                     }
-                    // A launch without an agent id on disk is allowed if the agent is leaving the cluster. The agent
-                    // queued the launch before it deleted its id. It destroys the container next; if it crashes first,
-                    // the container becomes an orphan.
+                    // An agent that is leaving the cluster may launch a container although its id is no longer on disk.
+                    // It queued the launch before it deleted the id. The agent then destroys the container. If it
+                    // crashes before that, the container becomes an orphan.
                     None if self.leaving.contains(agent) => Ok(()),
                     None => {
                         Err(format!("task {key:?} is launched by an agent whose id is not on disk"))

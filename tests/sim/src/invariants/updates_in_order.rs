@@ -50,8 +50,8 @@ impl UpdatesInOrder {
             if self.made.contains_key(&id) {
                 continue;
             }
-            // Find the previous update of the same launch. A record without a container id is a rejected launch, which
-            // has only one update.
+            // Find the previous update of the same launch. A record without a container id belongs to a launch that the
+            // agent rejected. Such a launch has only one update, so there is no previous update.
             let before = match record.container_id.is_empty() {
                 true => None,
                 false => self.newest.insert(launch.clone(), id),

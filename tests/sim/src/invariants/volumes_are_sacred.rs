@@ -16,7 +16,7 @@ use crate::fact::Fact;
 use crate::store::Records;
 use crate::volumes::place;
 
-/// Role and persistence id.
+/// Identifies a volume by its role and its persistence id.
 type VolumeKey = (String, String);
 
 #[derive(Default)]
@@ -120,16 +120,16 @@ impl Invariant for VolumesAreSacred {
             Fact::Committed { command, .. } => match &command.command {
                 Some(Kind::PutAgent(put)) => {
                     let agent = put.agent.clone().unwrap_or_default();
-                    // The registry keeps only the identity of an unreachable or gone agent. The agent reports its
-                    // volumes when it returns.
+                    // Skip an agent that is unreachable or gone. The registry keeps only the identity of such an agent,
+                    // not its volumes. The agent reports its volumes again when it returns.
                     if agent.state() != agent_record::State::Admitted {
                         return Ok(());
                     }
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let now = volumes(&info.resources);
-                    // Record the agent's existing volumes as legitimately created. A host keeps its volumes when it
-                    // rejoins under a new agent id, and the log has no CREATE for that id.
+                    // Treat all volumes that the agent already has as if a CREATE had requested them. A host keeps its
+                    // volumes when it rejoins under a new agent id, but the log has no CREATE for that new id.
                     let total = volumes(&agent.total_resources);
                     self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
@@ -148,9 +148,9 @@ impl Invariant for VolumesAreSacred {
                 return self.removes(*agent, volume, flushed);
             }
             Fact::Writes { agent, volume, found } => return self.writes(*agent, volume, *found),
-            // Check the offers that frameworks receive, not the offers in the master's state, which may be wrong in a
-            // deposed leader. Such a leader may assign an agent id that the new leader has given to another agent. It
-            // cannot commit that assignment, so it never sends an offer with that id.
+            // Check only the offers that frameworks actually receive. The offers in a deposed leader's internal state
+            // may be wrong, because that leader may assign an agent id that the new leader has given to another agent.
+            // Frameworks never receive those offers, because the deposed leader cannot commit the assignment.
             Fact::Told { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
                     self.offered(offer)?;

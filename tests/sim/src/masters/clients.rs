@@ -1,6 +1,7 @@
-//! Simulated clients that read and write through the presumed leader and record a history.
+//! Simulated clients that send reads and writes, usually to the leader, and record them for the linearizability check.
 //!
-//! The registers are role weights. They are written with real registry commands and read from the real registry.
+//! The values that they read and write are the weights of roles. The check treats each weight as one register. Writes
+//! are real registry commands, and reads come from the real registry.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ enum Asked {
     Read {
         role: usize,
     },
-    /// A membership change. It is not part of the history.
+    /// A change to the group's membership. It is left out of the history that is checked for linearizability.
     Change,
 }
 
@@ -70,7 +71,7 @@ pub(crate) struct Clients {
     /// Unanswered requests, by request id (token).
     open: BTreeMap<u64, Open>,
     next_token: u64,
-    /// A logical clock that gives each client event a unique time.
+    /// A logical clock for the linearizability check. It gives the start and the end of each request a unique time.
     moment: u64,
     pub(crate) reads: u64,
     pub(crate) writes: u64,
@@ -101,8 +102,8 @@ impl Clients {
     }
 
     pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
-        // Use the unique request number as the value, because the linearizability check requires that no value is
-        // written twice.
+        // Use the request's id, which is unique, as the value to write. The linearizability check requires that no
+        // value is written twice.
         let value = self.next_token;
         let token = self.ask(member, Asked::Write { role, value });
         (token, Request::Propose(self.entry(role, value)))
@@ -112,8 +113,8 @@ impl Clients {
         self.ask(member, Asked::Change)
     }
 
-    /// Builds a log entry that sets the weight of `role` to `value`. The entry often also has a framework or task
-    /// command, so that the registry holds realistic data.
+    /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or removes a framework
+    /// or task record, so that the registry holds more than just weights.
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];
@@ -171,7 +172,8 @@ impl Clients {
                 let value = weights.get(ROLES[role]).map_or(INITIAL, |weight| *weight as u64);
                 (role, Call::Read(value), returned)
             }
-            // Omit refused writes from the history, so that a read of their value is a violation.
+            // Do not record membership changes and refused requests in the history. If a client later reads the value
+            // of a refused write, the linearizability check finds no matching write and fails.
             (Asked::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
             (asked, answer) => {
                 return Err(format!(

@@ -27,7 +27,8 @@ pub(crate) enum Disk {
 }
 
 impl Disk {
-    /// Creates an empty disk. `dir` holds the files that are kept next to the store.
+    /// Creates an empty disk. A real disk is a new subdirectory of `dir`. A simulated disk keeps the store in memory,
+    /// and uses `dir` only for other files, such as an incoming snapshot.
     pub(crate) fn new(disks: Disks, dir: &Path) -> Self {
         match disks {
             Disks::Faulty | Disks::Sound => Disk::Simulated(simulated::Disk::new(dir)),

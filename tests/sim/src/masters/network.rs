@@ -91,7 +91,8 @@ impl World {
         }
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
-            // Errors are expected: the node rejects invalid messages, and notifies senders that were removed.
+            // Ignore the error. It only means that the node rejected this message, for example because the sender was
+            // removed from the group.
             let _ = node.step(Some(from), message, emit);
             Ok(())
         });

@@ -23,7 +23,7 @@ pub(crate) struct Process {
     consumer: Consumer,
 }
 
-/// The part of the master that receives events from the replicated log and applies committed entries to the registry.
+/// The receiver of the replicated log's events in a master. It applies committed entries to the registry.
 struct Consumer {
     id: u64,
     store: RegistryStore,
@@ -89,9 +89,9 @@ impl Process {
         Ok(Self { node, dies_at_effect: None, consumer })
     }
 
-    /// Applies `action` to the raft node, then lets the node do its pending work. `is_busy` simulates a busy leader,
-    /// which may continue without waiting for its disk sync. The node's outputs, such as messages, are appended to
-    /// `out`, even if the process then crashes.
+    /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is set, a leader may
+    /// skip the wait for its disk sync, as a real leader does under load. The node's outputs, such as messages, are
+    /// appended to `out`, even if the process then crashes.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,

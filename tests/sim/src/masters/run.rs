@@ -14,8 +14,8 @@ use crate::world::MS;
 /// Time for which clients continue after the last fault, so that they observe the final state.
 const CLIENTS_GO_ON_NS: u64 = 3_000 * MS;
 
-/// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest wait,
-/// which is the backoff of 16 election timeouts before a snapshot is sent again.
+/// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest delay
+/// in the replicated log: a leader may wait 16 election timeouts before it retries a failed snapshot transfer.
 const SETTLES_WITHIN_NS: u64 = 120_000 * MS;
 
 /// Interval between convergence checks.
@@ -34,7 +34,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     if let Err(panic) = story {
         world.watch.fail("no-panic", panic_text(&*panic));
     }
-    // Check the clients' history even if another invariant has failed.
+    // Check that the clients' reads and writes are linearizable, even if another invariant has already failed.
     if let Err(violation) = world.clients.judge() {
         world.watch.fail("linearizable", violation.to_string());
     }

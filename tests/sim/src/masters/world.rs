@@ -107,9 +107,9 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     pub(crate) rng: Rng,
     pub(crate) disks: Disks,
-    /// Size of the entries that each log retains, in bytes.
+    /// Total size, in bytes, of the recent entries that each member keeps when it compacts its log.
     pub(crate) retain_bytes: u64,
-    /// Temporary directory for the files that members keep next to their stores.
+    /// Temporary directory for the members' real files: incoming snapshots and, with `Disks::Real`, the RocksDB stores.
     dir: TempDir,
 }
 
@@ -233,7 +233,7 @@ impl World {
         alive.map(|member| member.id).collect()
     }
 
-    /// Returns the members that consider themselves leader.
+    /// Returns the ids of all running members that believe they are the leader. A deposed leader may be among them.
     pub(crate) fn leaders(&self) -> Vec<u64> {
         let leads =
             |member: &&Member| member.process.as_ref().is_some_and(|it| it.node.is_leader());

@@ -59,7 +59,7 @@ impl AnswersAreTrue {
     /// Fails if the proposal was committed.
     pub(crate) fn refused(&mut self, token: u64) -> Result<(), String> {
         self.reads.remove(&token);
-        // Reads and membership changes can be refused too.
+        // If the token is not that of a proposal, a read or a membership change was refused. Those need no check.
         let Some(payload) = self.proposed.remove(&token) else { return Ok(()) };
         if self.committed.contains(&payload) {
             return Err(format!("proposal {token} is refused, but was committed"));
@@ -68,11 +68,15 @@ impl AnswersAreTrue {
         Ok(())
     }
 
-    /// Checks the answer to a read. The read was served at log index `index`, by a member that has received all entries
-    /// up to `told`. `last` is the index of the last committed entry at or before `index`.
+    /// Checks the answer to the read request `token`.
+    ///
+    /// - `index` is the log index at which the read was served.
+    /// - `told` is the index up to which the serving member has received committed entries.
+    /// - `last` is the index of the last committed entry at or before `index`.
     ///
     /// # Errors
-    /// Fails if the read misses an entry.
+    /// Fails if `index` is before an entry that was already committed when the read was requested, or if the member has
+    /// not received the entry `last` yet.
     pub(crate) fn read(
         &mut self,
         token: u64,

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommittedIsForEver {
-    /// Term and payload, by index.
+    /// The term and payload of each committed log entry, by log index.
     entries: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
@@ -59,7 +59,8 @@ impl CommittedIsForEver {
         self.last_up_to(u64::MAX)
     }
 
-    /// Returns the index of the last committed log entry at or before `index` that any master has received, or 0.
+    /// Returns the highest index, up to and including `index`, at which any master has received a committed entry.
+    /// Returns 0 if there is no such entry.
     pub(crate) fn last_up_to(&self, index: u64) -> u64 {
         self.entries.range(..=index).next_back().map_or(0, |(index, _)| *index)
     }

@@ -1,5 +1,5 @@
-//! The invariants of a group of masters, one file each. `mezzo-tests-linearizability` checks `linearizable` at the end,
-//! from the clients' history.
+//! Checkers for the invariants of a group of masters, one per file. The invariant `linearizable` has no file here: the
+//! crate `mezzo-tests-linearizability` checks it at the end of a run, from the clients' recorded reads and writes.
 
 mod answers_are_true;
 mod committed_is_for_ever;

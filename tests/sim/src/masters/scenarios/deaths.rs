@@ -1,12 +1,12 @@
 //! Crashes and power loss at every step of two operations that must be atomic: installing a snapshot and changing the
 //! membership.
 //!
-//! These tests guard against a pitfall of raft 0.7. Suppose that a follower dies while installing a snapshot, with the
-//! hard state's commit index on disk but not the snapshot's metadata or the resulting log bounds. It then panics at
-//! every start ("commit N is out of range"). So `LogStorage::install` stores all of these and the state in one synced
-//! write.
+//! These tests guard against a pitfall of the `raft` crate, version 0.7. Installing a snapshot changes raft's commit
+//! index, the snapshot metadata, and the first and last index of the log. If a follower dies after it has persisted
+//! only the commit index, it panics at every start ("commit N is out of range"). So `LogStorage::install` stores all
+//! these values, together with the snapshot's data, in one synced write.
 //!
-//! Most tests here use real RocksDB. Power loss between any two writes uses a simulated disk.
+//! Most tests here use real RocksDB. The test for power loss between any two writes uses a simulated disk.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,8 +60,8 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
     left
 }
 
-/// Waits until a member crashes at the fault point `step`. Then replaces that member's store with the copy that was
-/// taken at the moment of the crash. Returns the member's id.
+/// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then replaces that
+/// member's store with the copy in `left`, which was taken at the moment of the crash. Returns the member's id.
 fn wait_for_crash(world: &mut World, left: &Left, step: &str) -> u64 {
     let expected = format!("a member crashes at {step}");
     let count = world.members.len();
@@ -156,8 +156,8 @@ fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
 
 #[test]
 fn member_catches_up_after_power_loss_in_any_snapshot_write() {
-    // Count the power losses that interrupted a write. Also count how often the member then had its old state, and how
-    // often it had the snapshot.
+    // Count the power losses that interrupted a disk write (`interrupted`). Also count how often the member restarted
+    // with its state from before the snapshot (`old`), and how often with the snapshot installed (`new`).
     let (mut interrupted, mut old, mut new) = (0, 0, 0);
     for steps in 0.. {
         let mut kept = 0;
@@ -197,7 +197,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
 #[test]
 fn group_survives_crash_at_any_membership_change_step() {
     for step in ["members.changing", "members.changed"] {
-        // Crash the leader in the first run, and a follower in the second run.
+        // The `nth` member to reach the fault point crashes: 1 is the leader, and 2 is a follower.
         for nth in [1, 2] {
             let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);

@@ -9,8 +9,8 @@ fn three(retain_bytes: u64) -> (World, [u64; 3]) {
     (world, [leader, 1 + leader % 3, 1 + (leader + 1) % 3])
 }
 
-/// Isolates the leader and makes the followers forget it. Checks that `next` becomes leader within two raft ticks, long
-/// before an election timeout.
+/// Cuts the leader off from both followers, and makes the followers act as if they had noticed the broken connection:
+/// `next` campaigns first. Checks that `next` is leader within two raft ticks, long before an election timeout.
 fn lead_without(world: &mut World, [leader, next, third]: [u64; 3]) {
     world.isolate(leader);
     world.forget_leader(next, 1);

@@ -18,7 +18,8 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
-    // The leader cannot be removed; it must transfer leadership first.
+    // A leader refuses to remove itself, so this request has no effect. The removal succeeds below, after member 1 has
+    // handed leadership to member 2.
     world.change(1, MembershipChange::Remove(1));
     world.hand_over(1, 2);
     world.settle();
@@ -37,8 +38,8 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     });
 }
 
-/// Returns a group whose leader is about to commit its own removal, and that leader's id. Another master proposed the
-/// removal during a short term as leader.
+/// Returns a group and the id of its leader. The leader's log holds an uncommitted entry that removes the leader itself
+/// from the group. Another master proposed that entry while it was briefly the leader.
 fn with_a_leader_that_is_taken_out() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Sound);
     let leader = world.leader();
@@ -71,8 +72,8 @@ fn removed_member_answers_pending_proposal() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
     let token = world.write(leader);
     assert!(world.clients.is_waiting(token));
-    // The leader's removal precedes the write in the log, so the removal can commit while the write is still pending.
-    // The removed leader must still answer the write.
+    // In the log, the entry that removes the leader comes before the client's write. So the removal can commit while
+    // the write is still pending. The removed leader must still answer the client.
     leave(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
@@ -97,8 +98,8 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     });
     world.run_ticks(2);
     assert!(world.clients.is_waiting(token));
-    // The new leader sends nothing to a master outside its group, so the former leader is never told of its removal or
-    // of the outcome of its write.
+    // The new leader sends nothing to a master outside its group. So the former leader never learns of its removal or
+    // of the outcome of its write, and keeps campaigning. `settle` checks that it answers the write anyway.
     world.settle();
     assert_eq!(world.status(former).role, Role::Candidate);
 }

@@ -155,7 +155,8 @@ impl World {
         store.load().expect("the registry should load").1
     }
 
-    /// Returns true if `id` has all entries that the leader has compacted, if necessary from a snapshot.
+    /// Returns true if member `id` no longer needs a snapshot: its log reaches at least to the last entry that the
+    /// leader has compacted.
     fn has_caught_up(&self, id: u64) -> bool {
         let process = self.members[&id].process.as_ref();
         let last = process.map_or(0, |process| process.node.status().last_index);

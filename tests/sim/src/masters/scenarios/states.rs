@@ -78,8 +78,8 @@ fn refused_snapshot_is_retried_with_backoff() {
     let offers = story.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
     let offers = Vec::from_iter(offers.filter_map(seconds));
-    // Expect only a few snapshot attempts. Without backoff, the leader could retry at each heartbeat, which is every
-    // second tick.
+    // The leader must back off between its attempts to send the snapshot, so expect only a few attempts. Without
+    // backoff it could retry with every heartbeat, which is every second tick.
     assert!((4..10).contains(&offers.len()), "{offers:?}");
     let waits = Vec::from_iter(offers.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(waits.is_sorted() && waits.last() > waits.first(), "{waits:?}");
@@ -106,7 +106,8 @@ fn rejects_snapshot_of_other_group_or_with_missing_frame() {
     let error = refused(Some(GroupId([77; 16])), &frames[0]);
     assert!(error.contains("belongs to group"), "{error}");
     assert!(refused(None, &frames[1]).contains("header"));
-    // The final checksum detects a lost or changed frame.
+    // Pass only the first and the last frame of the snapshot. The checksum in the last frame must reveal that the
+    // frames in between are missing.
     let mut spool = begin(None, &frames[0]).expect("the transfer should begin");
     let end = frames.last().expect("the snapshot should have frames");
     let error = spool.add(end).expect_err("the damaged snapshot should be refused").to_string();
