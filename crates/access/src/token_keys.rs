@@ -20,6 +20,9 @@ const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "
 /// The required audience, if a token has an `aud` claim.
 const AUDIENCE: &str = "mezzo";
 
+/// Maximum length of a token. Anybody can send a token, and its header is parsed before its signature is checked.
+const TOKEN_BYTES_MAX: usize = 16 << 10;
+
 /// Accepted algorithms: HS256 for keys with `kty` oct, RS256 for RSA, ES256 for EC.
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::HS256, Algorithm::RS256, Algorithm::ES256];
 
@@ -42,6 +45,9 @@ impl TokenKeys {
     /// extensions are supported, so a token with a `crit` header is rejected, as RFC 7515 requires.
     pub fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
+        if token.len() > TOKEN_BYTES_MAX {
+            return None;
+        }
         let header = decode_header(token).ok()?;
         if !ALGORITHMS.contains(&header.alg) || has_critical_extensions(token)? {
             return None;
@@ -99,6 +105,7 @@ mod tests {
             (json!({ "exp": now + 2 * hour, "nbf": now + hour }), false),
             (json!({ "exp": now - hour }), false),
             (json!({}), false),
+            (json!({ "exp": now + hour, "groups": "g".repeat(TOKEN_BYTES_MAX) }), false),
             (json!({ "exp": now + hour, "nbf": "2030-01-01" }), false),
             (json!({ "exp": now + hour, "nbf": null }), false),
             (json!({ "exp": now + hour, "nbf": 1e300 }), false),
