@@ -30,10 +30,10 @@ const RATIO: f64 = 6.0;
 /// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.
 const GRID: [(usize, usize, &str); 7] = [
     (1_000, 1, "no published Mesos figure"),
-    (1_000, 100, "Mesos 1.7: about 100 ms"),
-    (10_000, 1_000, "Mesos 1.9: 1060 ms"),
-    (10_000, 3_000, "Mesos 1.9: 2600 ms"),
-    (20_000, 2_000, "Mesos 1.8: 3800 ms"),
+    (1_000, 100, "published for Mesos 1.7, on other hardware: about 100 ms"),
+    (10_000, 1_000, "published for Mesos 1.9, on other hardware: 1060 ms"),
+    (10_000, 3_000, "published for Mesos 1.9, on other hardware: 2600 ms"),
+    (20_000, 2_000, "published for Mesos 1.8, on other hardware: 3800 ms"),
     (50_000, 1_000, "no published Mesos figure"),
     (50_000, 6_000, "no published Mesos figure"),
 ];
@@ -73,8 +73,9 @@ fn mixture(report: &mut dyn FnMut(Measurement)) -> Result<()> {
         }),
         conditions,
         note: format!(
-            "simulated core utilisation of four frameworks with different workloads; baseline: a static partition \
-             into quarters; tasks wait {:.0} s on average, and {:.0} s in the baseline",
+            "share of CPU cores in use in a simulated cluster of four frameworks with different workloads; baseline: \
+             each framework owns a fixed quarter of the cluster; tasks wait {:.0} s on average to start, and {:.0} s \
+             in the baseline",
             shared.wait, cut.wait
         ),
     });
@@ -106,8 +107,9 @@ fn cycles(
         unit: "ms",
         goal: Some(Goal::AtMost(rounded(RATIO * baseline.value))),
         note: format!(
-            "one allocation cycle that offers {agents} free agents to {frameworks} frameworks, median of {} \
-             rounds; {published}",
+            "one allocation cycle that offers {agents} free agents to {frameworks} framework{}, median of {} rounds; \
+             {published}",
+            plural(frameworks),
             ours.len()
         ),
         baseline: Some(baseline),
@@ -129,9 +131,10 @@ fn declines(
     let times = rounds(fixture, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
-        "one allocation cycle with decline filters, median of {} rounds; after each round the frameworks decline \
+        "one allocation cycle with decline filters, median of {} round{}; after each round the frameworks decline \
          all offers with filters that do not expire",
-        times.len()
+        times.len(),
+        plural(times.len())
     );
     report(time(name, &times, conditions, note));
     Ok(())
@@ -211,7 +214,7 @@ fn events(
         "us",
         10.0,
         format!(
-            "one allocation cycle over {agents} agents when nothing has changed; longest {:.1}",
+            "one allocation cycle over {agents} agents when nothing has changed, median; longest {:.1} us",
             idle.quantile_ms(1.0) * 1e3
         ),
     );
@@ -233,8 +236,8 @@ fn events(
         "us",
         50.0,
         format!(
-            "time from the end of one task in a cluster of {agents} agents until its resources are offered, \
-             median of {}; 99th percentile {:.1}",
+            "time from the end of one task in a cluster of {agents} agents until its resources are offered, median \
+             of {} tasks; 99th percentile {:.1} us",
             freed.len(),
             freed.quantile_ms(0.99) * 1e3
         ),
@@ -268,8 +271,8 @@ fn events(
         "ms",
         1000.0,
         format!(
-            "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, \
-             median of {}",
+            "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, median \
+             of {} calls",
             revived.len()
         ),
     );
@@ -316,12 +319,12 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 /// per role. Every tenth role has a quota of five machines; the other roles have a quota of one machine.
 fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let all = [
-        (30, "allocator/quota-30", "Mesos 1.9: no figure"),
-        (300, "allocator/quota-300", "Mesos 1.9: no figure"),
+        (30, "allocator/quota-30", "no published Mesos figure"),
+        (300, "allocator/quota-300", "no published Mesos figure"),
         (
             3_000,
             "allocator/quota-3000",
-            "Mesos 1.9: 15300 ms, and 12900 ms for a cycle that allocates nothing",
+            "published for Mesos 1.9, on other hardware: 15300 ms, and 12900 ms for a cycle that allocates nothing",
         ),
     ];
     for (roles, name, published) in if sizes.quick { &all[..2] } else { &all[..] } {
@@ -357,14 +360,19 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             idle = fixture.cycle_now().1;
         }
         let note = format!(
-            "{made} offers in one allocation cycle over {roles} agents and {roles} roles with a quota each, \
-             median of {} rounds; the next cycle takes {:.1} us; {published}",
+            "{made} offers in one allocation cycle over {roles} agents and {roles} roles with a quota each, median \
+             of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );
         report(time(name, &times, conditions, note));
     }
     Ok(())
+}
+
+/// Returns the plural ending for a noun that follows `count`.
+fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }
 
 fn ms(time: Duration) -> f64 {

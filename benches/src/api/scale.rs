@@ -119,7 +119,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             Some(Goal::AtMost(50.0)),
             format!(
                 "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile of {} tasks; median \
-                 {:.3}, longest {:.3}; simulated tasks start instantly",
+                 {:.3} ms, longest {:.3} ms; simulated tasks start instantly",
                 running.len(),
                 running.quantile_ms(0.5),
                 running.quantile_ms(1.0),
@@ -131,8 +131,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             Some(Goal::AtMost(50.0)),
             format!(
-                "as api/scale-delay, with {} launches/s requested and {calm_rate:.0} achieved; median {:.3}, \
-                 longest {:.3}",
+                "as api/scale-delay, with {} launches/s requested and {calm_rate:.0} achieved; median {:.3} ms, \
+                 longest {:.3} ms",
                 size.calm_per_second,
                 calm.quantile_ms(0.5),
                 calm.quantile_ms(1.0),
@@ -145,7 +145,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             None,
             format!(
                 "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
-                 {:.3}",
+                 {:.3} ms",
                 beyond.len(),
                 beyond.quantile_ms(0.5),
             ),
@@ -157,7 +157,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             None,
             format!(
                 "a new framework runs one task of {} s: time from SUBSCRIBE to TASK_FINISHED minus those {0} s, \
-                 median of {NEWCOMERS}; longest {:.1}; the Mesos paper reports less than 1 s, on 99 machines",
+                 median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
+                 simulated agents spread over 99 machines",
                 NEWCOMER_RUNS.min(time / 4).as_secs_f64(),
                 waits.quantile_ms(1.0),
             ),
@@ -181,8 +182,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "KiB/agent",
             Some(Goal::AtMost(20.0)),
             format!(
-                "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus \
-                 that of an empty master; a simulated agent uses {:.1}",
+                "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus that \
+                 of an empty master; the simulator uses another {:.1} KiB per agent",
                 size.frameworks,
                 idle[1] / f64::from(agents),
             ),

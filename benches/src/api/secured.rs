@@ -123,7 +123,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         conditions: conditions.clone(),
         note: format!(
             "time for {what}, with TLS, client certificates and ACLs, divided by the time without them; median of \
-             {count} paired rounds, interleaved"
+             {count} rounds, each of which measures both cases"
         ),
     };
     Ok(rounds.into_iter().zip(rows).map(row).collect())

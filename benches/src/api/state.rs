@@ -90,8 +90,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions: Conditions::now()?,
         note: format!(
-            "resident memory of the master with {tasks} tasks on {} agents, minus that of an empty master, per \
-             task; the simulated agents use {:.2}",
+            "resident memory of the master with {tasks} tasks on {} agents, minus that of an empty master, per task; \
+             the simulated agents use another {:.2} KiB per task",
             size.agents,
             memory[1] / tasks as f64,
         ),
@@ -121,8 +121,8 @@ fn path_row(
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "median of {reads} reads of {path}, {} bytes, on the cluster of api/state; the first read, with a \
-             cold encoding cache, takes {:.1} ms",
+            "median of {reads} reads of {path}, {} bytes, on the cluster of api/state; the first read, before the \
+             master has cached the encoded data, takes {:.1} ms",
             warm.bytes,
             warm.whole.as_secs_f64() * 1e3,
         ),

@@ -103,10 +103,10 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         conditions,
         note: format!(
             "99th percentile of the time from an agent creating an update until an event subscriber reads it; {} \
-             subscribers, {:.0} tasks/s with {UPDATES_PER_TASK} updates each; median {:.3}, longest {:.3}, over \
-             {} updates (TASK_STARTING and TASK_FINISHED only, because TASK_RUNNING waits for an acknowledgement) \
-             at the {decoding} subscribers that decode events, each receiving {:.0} events/s; {:.1} MiB/s to all \
-             subscribers; the master uses {:.2} of a core",
+             subscribers, {:.0} tasks/s with {UPDATES_PER_TASK} updates each; median {:.3} ms, longest {:.3} ms; {} \
+             updates were timed (only TASK_STARTING and TASK_FINISHED, because the agent holds back TASK_RUNNING \
+             until TASK_STARTING is acknowledged) by the {decoding} subscribers that decode events; each of them \
+             receives {:.0} events/s; {:.1} MiB/s to all subscribers; the master's CPU use in cores: {:.2}",
             size.watchers,
             (after.ended - before.ended) as f64 / seconds,
             lags.quantile_ms(0.5),

@@ -64,8 +64,9 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         baseline: None,
         conditions,
         note: format!(
-            "CPU time that eBPF accounting adds per packet and direction, median of {} rounds, range {spread}; a \
-             datagram over loopback takes {:.0} ns without accounting and {:.0} ns with it; {said}",
+            "CPU time that eBPF accounting adds to sending or to receiving a packet, median of {} rounds, range \
+             {spread} ns; sending and receiving a datagram over loopback takes {:.0} ns without accounting and {:.0} \
+             ns with it; {said}",
             costs.len(),
             median(&without),
             median(&with)
@@ -100,8 +101,9 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             baseline: None,
             conditions,
             note: format!(
-                "CPU time that eBPF accounting adds per context switch, median of {} rounds, range {spread}; a \
-                 round trip between two threads takes {:.0} ns without accounting and {:.0} ns with it; {said}",
+                "CPU time that eBPF accounting adds per context switch, median of {} rounds, range {spread} ns; a \
+                 round trip between two threads (two switches) takes {:.0} ns without accounting and {:.0} ns with \
+                 it; {said}",
                 costs.len(),
                 median(&without),
                 median(&with)
@@ -147,7 +149,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread}; each \
+            "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread} %; each \
              TCP request sorts {} numbers, every eighth also writes to a file, and every 64th starts a process; a \
              request takes {:.1} us without accounting and {:.1} us with it",
             shares.len(),
@@ -195,9 +197,9 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         unit: "ms",
         goal: Some(Goal::AtMost(1.0)),
         note: format!(
-            "wall time to read the counters of {} tasks, median of {} rounds; {:.3} ms of CPU time, which the \
-             ratio compares; baseline: reading {} of each task, which have no data on networks, block devices, \
-             ports or programs",
+            "wall time to read the eBPF counters of {} tasks, median of {} rounds; the ratio compares CPU times, and \
+             this read takes {:.3} ms of CPU time; baseline: CPU time to read the cgroup files {} of each task; \
+             unlike the eBPF counters, these files do not count network traffic, block I/O, ports or execs",
             groups.len(),
             times.len(),
             median(&ours),
@@ -248,7 +250,10 @@ fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -
         said.push(format!("{name} {each:.0} ns"));
     }
     accounting.discard()?;
-    Ok(format!("run time according to the kernel's statistics: {}", said.join(", ")))
+    Ok(format!(
+        "run time of each eBPF program according to the kernel's statistics: {}",
+        said.join(", ")
+    ))
 }
 
 /// Processor time of this process.

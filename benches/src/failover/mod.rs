@@ -155,11 +155,12 @@ impl Fixture {
         ];
         for (median, tail, times, what) in pairs {
             let count = times.len();
-            let note =
-                format!("median of {count}: time from kill -9 of the leader until {what}; {state}");
+            let note = format!(
+                "median of {count} failovers: time from kill -9 of the leader until {what}; {state}"
+            );
             rows.push(row(median, times.quantile_ms(0.5), "ms", Some(Goal::AtMost(50.0)), note));
             let note = format!(
-                "99th percentile of the same failovers as the previous row; longest {:.1}",
+                "99th percentile of the same failovers as the previous row; longest {:.1} ms",
                 times.quantile_ms(1.0)
             );
             rows.push(row(tail, times.quantile_ms(0.99), "ms", Some(Goal::AtMost(250.0)), note));
@@ -181,7 +182,7 @@ impl Fixture {
             None,
             format!(
                 "as failover/commit, but the leader is paused with SIGSTOP to simulate the loss of its machine: \
-                 median of {}, longest {:.0}; the election timeout is random, from 1 to 2 s",
+                 median of {} failovers, longest {:.0} ms; the election timeout is random, from 1 to 2 s",
                 stopped.len(),
                 stopped.quantile_ms(1.0),
             ),

@@ -61,7 +61,8 @@ async fn crowd(
         baseline: None,
         conditions,
         note: format!(
-            "{} tasks of one image with {blobs} downloaded blobs, all finished after {seconds:.1} s",
+            "manifest downloads when {} tasks need the same uncached image; {blobs} blobs (layers and image \
+             configuration) were downloaded in total; all tasks finished after {seconds:.1} s",
             sizes.crowd
         ),
     })
@@ -109,7 +110,8 @@ async fn starts(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "from ACCEPT to TASK_RUNNING, medians of {} alternating tasks: {in_image:.2} ms in a cached image, {plain:.2} ms without",
+                "time that a cached image adds between ACCEPT and TASK_RUNNING; medians of {} tasks of each kind, \
+                 run alternately: {in_image:.2} ms with the image, {plain:.2} ms without",
                 sizes.rounds
             ),
         },
@@ -121,7 +123,8 @@ async fn starts(
             baseline: Some(Baseline::paired(&ours, &theirs)),
             conditions,
             note: format!(
-                "from ACCEPT to TASK_FINISHED of `true` in a cached image, median of {}; baseline: `podman run --rm --network host` with runc",
+                "from ACCEPT to TASK_FINISHED of `true` in a cached image, median of {} tasks; baseline: `podman run \
+                 --rm --network host` with runc",
                 sizes.crun
             ),
         },
@@ -161,7 +164,8 @@ async fn pulls(
         baseline: Some(baseline),
         conditions,
         note: format!(
-            "pull, unpack and sync {megabytes} MB of files from /usr in {LAYERS} gzip layers, median of {rounds}; baseline: `podman pull`"
+            "pull, unpack and sync {megabytes} MB of files from /usr in {LAYERS} gzip layers, median of {rounds} \
+             rounds; baseline: `podman pull`"
         ),
     })
 }

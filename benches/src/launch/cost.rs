@@ -64,14 +64,18 @@ pub(super) async fn measure(
             "launch/cost-processor",
             spent.iter().sum(),
             "ms/task",
-            &format!("master {m:.3}, agent {a:.3}, launcher including containers and tasks {l:.3}"),
+            &format!(
+                "CPU time per task: master {m:.3} ms, agent {a:.3} ms, launcher including containers and tasks \
+                 {l:.3} ms"
+            ),
         ),
         row(
             "launch/cost-calls",
             calls.iter().sum::<u64>() as f64,
             "syscalls/task",
             &format!(
-                "master {mc:.0}, agent {ac:.0}, launcher including containers and tasks {lc:.0}"
+                "system calls per task: master {mc:.0}, agent {ac:.0}, launcher including containers and tasks \
+                 {lc:.0}"
             ),
         ),
         row(

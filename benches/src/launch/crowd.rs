@@ -66,8 +66,8 @@ fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<M
         baseline: None,
         conditions,
         note: format!(
-            "PSS, mean of {} idle tasks: the launcher grows by {slope:.2}, and the container's init uses \
-             {init:.2}",
+            "memory (PSS) per task, mean of {} idle tasks: the launcher grows by {slope:.2} KiB, and the container's \
+             init process uses {init:.2} KiB",
             crowd.len()
         ),
     })
@@ -120,7 +120,7 @@ async fn endings(
             "launch/exit-to-update-p99",
             0.99,
             10.0,
-            "as launch/exit-to-update, 99th percentile".to_owned(),
+            "as launch/exit-to-update, 99th percentile; the baseline and the ratio are still medians".to_owned(),
         ),
     ])
 }
@@ -161,7 +161,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
         baseline: None,
         conditions,
         note: format!(
-            "CPU use of an agent with {} idle tasks over {} s; master {:.3}, launcher {:.3}",
+            "CPU use of an agent with {} idle tasks over {} s; master {:.3} %, launcher {:.3} %",
             sizes.crowd, sizes.seconds, percent[0], percent[2]
         ),
     })
@@ -197,9 +197,8 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         baseline: None,
         conditions,
         note: format!(
-            "{} running tasks, median of {} restarts after `kill -9`: time from the start of the new agent \
-             process until it has recovered all tasks and serves requests; {:.1} according to the agent's own \
-             metric",
+            "{} running tasks, median of {} restarts after `kill -9`: time from the start of the new agent process \
+             until it has recovered all tasks and serves requests; {:.1} ms according to the agent's own metric",
             sizes.crowd,
             sizes.recoveries,
             median(&inside)

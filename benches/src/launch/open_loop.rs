@@ -31,8 +31,9 @@ pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
         baseline: None,
         conditions,
         note: format!(
-            "median of {count} `true` tasks started at a fixed rate of {STARTS_PER_SECOND}/s (open loop), \
-             including the wait for an offer; p90 {:.3}, p99 {:.3}, longest {:.3}",
+            "time from the creation of a task in the framework until TASK_RUNNING, including the wait for an offer; \
+             median of {count} `true` tasks created at a fixed rate of {STARTS_PER_SECOND}/s; p90 {:.3} ms, p99 \
+             {:.3} ms, longest {:.3} ms",
             running.quantile_ms(0.9),
             running.quantile_ms(0.99),
             running.quantile_ms(1.0),
@@ -73,15 +74,16 @@ pub(super) async fn syncs(
             counted[0][0],
             goal,
             format!(
-                "fsync, fdatasync and similar calls of the agent and the launcher, for {count} `true` tasks at \
-                 {rate}/s (open loop)"
+                "fsync, fdatasync and similar calls of the agent and the launcher, for {count} `true` tasks started \
+                 at a fixed rate of {rate}/s"
             ),
         ),
         row(
             "launch/syncs-master",
             counted[0][1],
             goal,
-            "sync calls of the master with one task per ACCEPT; each ACCEPT is durable before the launch is sent"
+            "sync calls of the master with one task per ACCEPT; the master syncs each task's record before it sends \
+             the launch to the agent"
                 .to_owned(),
         ),
         row(

@@ -44,8 +44,8 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
             &bare,
             format!(
                 "median of {} batches of {} `true` tasks, from the first ACCEPT to the last TASK_FINISHED, on \
-                 {processors} CPUs; worst {:.0}, best {:.0}; baseline: sequential vfork, exec and wait, without \
-                 isolation",
+                 {processors} CPUs; worst batch {:.0} tasks/s, best {:.0} tasks/s; baseline: sequential vfork, exec \
+                 and wait, without isolation",
                 sizes.batches, sizes.batch, extremes.0, extremes.1,
             ),
         ),
@@ -60,7 +60,10 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
             "launch/rate-crun",
             None,
             &rival,
-            format!("as launch/rate; baseline: `crun run`, {} times after each batch", sizes.crun),
+            format!(
+                "as launch/rate; baseline: {} sequential calls of `crun run` in each round",
+                sizes.crun
+            ),
         ),
     ])
 }

@@ -100,7 +100,7 @@ impl Latencies {
 
     fn text(&self) -> String {
         let p99 = Times::from_iter(self.all.iter().copied()).quantile_ms(0.99) * 1e3;
-        format!("{:.0} us, p99 {p99:.0}", median(&self.medians_us))
+        format!("{:.0} us, p99 {p99:.0} us", median(&self.medians_us))
     }
 }
 
@@ -139,8 +139,8 @@ fn one_by_one(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}; median ratio of {rounds} rounds of {count} entries of {BYTES} bytes, one at a time; time \
-                 from proposal to commit {ours}; floor {floor}"
+                "{note}; commit time divided by the floor's, median of {rounds} rounds of {count} entries of {BYTES} \
+                 bytes, one at a time; time from proposal to commit {ours}; floor {floor}"
             ),
         });
     };
@@ -193,8 +193,8 @@ fn many(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}, {WINDOW} commands of {BYTES} bytes in flight: {:.0} commands/s, median of {bursts} \
-                 rounds; floor: sequential append and fdatasync, {:.0}/s",
+                "{note}, {WINDOW} commands of {BYTES} bytes in flight: {:.0} commands/s, median of {bursts} rounds; \
+                 floor: sequential append and fdatasync of one command at a time, {:.0} commands/s",
                 median(rates),
                 median(&raw)
             ),
@@ -221,9 +221,9 @@ fn placements(size: &Size, three: &mut Group, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "task placements accepted by a master's core and committed by three nodes, over {seconds} s: \
-             {rate:.0} entries/s, each an ACCEPT of {TASKS} tasks, {PLACEMENT_WINDOW} entries in flight; excludes \
-             the messages to agents and frameworks"
+            "task placements (records of which agent runs a task) accepted by a master's state machine and committed \
+             by three nodes, over {seconds} s: {rate:.0} entries/s, each an ACCEPT of {TASKS} tasks, \
+             {PLACEMENT_WINDOW} entries in flight; excludes the messages to agents and frameworks"
         ),
     });
     Ok(())

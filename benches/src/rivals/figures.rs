@@ -34,27 +34,32 @@ fn figures(workload: &Workload) -> [Figure; 5] {
             names: ["rivals/latency-mesos", "rivals/latency-nomad"],
             unit: "ms",
             value: |sample| sample.latency_ms,
-            description: format!("from submitting a task until it runs, p50 of {long_tasks} tasks"),
+            description: format!(
+                "from submitting a task until it runs, median of {long_tasks} tasks per round"
+            ),
         },
         Figure {
             names: ["rivals/throughput-mesos", "rivals/throughput-nomad"],
             unit: "tasks/s",
             value: |sample| sample.tasks_per_second,
             description: format!(
-                "from submitting {short_tasks} short tasks until all have started"
+                "start rate, timed from submitting {short_tasks} short tasks until all have started"
             ),
         },
         Figure {
             names: ["rivals/memory-idle-mesos", "rivals/memory-idle-nomad"],
             unit: "MiB",
             value: |sample| sample.idle_mib,
-            description: "PSS of the idle daemons".to_owned(),
+            description: "memory (PSS) of the idle daemons".to_owned(),
         },
         Figure {
             names: ["rivals/memory-per-task-mesos", "rivals/memory-per-task-nomad"],
             unit: "KiB",
             value: |sample| sample.per_task_kib,
-            description: format!("added PSS of daemons and helpers, mean of {long_tasks} tasks"),
+            description: format!(
+                "memory (PSS) that each task adds to daemons and helper processes, mean of \
+                 {long_tasks} tasks"
+            ),
         },
     ]
 }

@@ -20,7 +20,7 @@ pub const POINTS: &[Point] = &[
     point("master.start.recovered", "the registry has been read and the log replayed"),
     point("master.start.founded", "the id of a new cluster is in the replicated log"),
     point("master.start.bound", "the port is bound but not served yet"),
-    point("master.start.leading", "the master is about to report readiness"),
+    point("master.start.leading", "the master is about to announce that it is ready"),
     // The master: one iteration of its main loop.
     point("master.input.taken", "the main loop has taken an input from its queue"),
     point("master.input.handled", "the core has handled an input; its effects have not run yet"),
@@ -28,7 +28,7 @@ pub const POINTS: &[Point] = &[
         "master.log.appending",
         "a batch of commands is about to be appended to the replicated log",
     ),
-    point("master.log.appended", "the commands are being replicated"),
+    point("master.log.appended", "the commands are submitted to Raft, but not yet committed"),
     point("master.log.committed", "an entry is committed, not yet applied to the registry"),
     point(
         "master.registry.applied",
@@ -39,14 +39,23 @@ pub const POINTS: &[Point] = &[
     point("master.agent.sending", "a message is about to go to an agent"),
     point("master.answer.sending", "a call is about to be answered"),
     // The replicated log and the store, in master and agent.
-    point("raft.persisting", "raft's entries are about to be written"),
-    point("raft.persisted", "the entries are on disk but not yet delivered"),
+    point("raft.persisting", "new log entries are about to be written to this master's disk"),
+    point("raft.persisted", "the entries are on this master's disk; Raft has not been told so yet"),
     point("agent.records.writing", "a batch of the agent's records is about to be written"),
-    point("agent.records.written", "the records are written; dependent effects have not run"),
+    point(
+        "agent.records.written",
+        "the records are written; effects that wait for this write have not run yet",
+    ),
     point("agent.records.synced", "records that must be durable are on disk"),
-    point("store.logged", "a batch is in the write-ahead log; the writer is not notified yet"),
+    point(
+        "store.logged",
+        "a batch is in the write-ahead log; the code that wrote it is not notified yet",
+    ),
     point("store.syncing", "the write-ahead log is about to be synced to disk"),
-    point("store.synced", "the write-ahead log is on disk; writers are not notified yet"),
+    point(
+        "store.synced",
+        "the write-ahead log is on disk; code that waits for the sync is not notified yet",
+    ),
     // The agent: start.
     point("agent.start.records_read", "the agent has read its checkpointed records"),
     point(
@@ -54,8 +63,11 @@ pub const POINTS: &[Point] = &[
         "the agent is connected to an existing or new launcher",
     ),
     point("agent.start.containers_listed", "the launcher's containers and the cgroups are listed"),
-    point("agent.start.recovered", "recovery is planned but not yet carried out"),
-    point("agent.start.serving", "the agent is about to report readiness"),
+    point(
+        "agent.start.recovered",
+        "the agent has decided what to do with each container, but has not done it yet",
+    ),
+    point("agent.start.serving", "the agent is about to announce that it is ready"),
     // The agent: its link to the master.
     point("agent.link.up", "the stream to a master is established"),
     point("agent.master.received", "a message from the master has arrived"),
@@ -68,25 +80,37 @@ pub const POINTS: &[Point] = &[
     point("agent.launch.fetched", "the task's URIs are fetched"),
     point("agent.launch.grouped", "the cgroups are created, without limits"),
     point("agent.launch.limited", "the cgroup limits are set"),
-    point("agent.launch.admitted", "eBPF accounting and access control are active"),
+    point(
+        "agent.launch.admitted",
+        "eBPF accounting and port and device control are active for the container",
+    ),
     point("agent.launch.exit_file", "the file for the container's exit status is created"),
     point("agent.launch.asking", "the launch request is about to be sent to the launcher"),
     point("agent.launch.asked", "the launch request has been sent to the launcher"),
     point("agent.launch.started", "the launcher has reported that the command runs"),
     // The agent: a task's end.
     point("agent.signal.sending", "a signal is about to go to a task"),
-    point("agent.exit.observed", "an exit is reported but not yet checkpointed"),
+    point(
+        "agent.exit.observed",
+        "the agent has learned of a container's exit, but not checkpointed it yet",
+    ),
     point("agent.destroy.ordered", "a container is about to be destroyed"),
     point("agent.destroy.killed", "the container's processes are gone; its cgroups remain"),
     point("agent.destroy.removed", "the container's cgroups are gone; its record remains"),
     point("agent.destroy.accounted", "the container is removed from eBPF accounting"),
     point(
         "agent.forget.exit_file",
-        "the container's record is deleted; the exit file is about to be removed",
+        "the container's record is deleted; its exit status file is about to be removed",
     ),
-    point("agent.forget.launcher", "the launcher is about to forget the container"),
+    point(
+        "agent.forget.launcher",
+        "the agent is about to tell the launcher to drop the container from its list",
+    ),
     // The launcher.
-    point("launcher.start.locked", "the launcher holds the lock for its socket"),
+    point(
+        "launcher.start.locked",
+        "the launcher holds the lock that keeps a second launcher off its socket",
+    ),
     point("launcher.start.listening", "the launcher listens on its socket"),
     point("launcher.accept", "a connection has been accepted"),
     point("launcher.request.received", "a request has been read"),
@@ -95,11 +119,14 @@ pub const POINTS: &[Point] = &[
         "launcher.zygote.made",
         "the zygote has forked a child that the launcher does not know yet",
     ),
-    point("launcher.launch.forked", "the child exists but is not yet recorded"),
-    point("launcher.launch.booked", "the child is recorded but not yet reported"),
-    point("launcher.start.reported", "the command runs; its start is not yet reported"),
-    point("launcher.exit.reaped", "a child is reaped; its exit is not yet reported"),
-    point("launcher.exit.told", "the child's exit has been reported"),
+    point(
+        "launcher.launch.forked",
+        "the child exists but is not yet in the launcher's list of containers",
+    ),
+    point("launcher.launch.booked", "the child is in that list; the agent has not been told yet"),
+    point("launcher.start.reported", "the task's command runs; the agent has not been told yet"),
+    point("launcher.exit.reaped", "a child is reaped; the agent has not been told yet"),
+    point("launcher.exit.told", "the child's exit has been reported to the agent"),
 ];
 
 /// Returns the index of a name in [`POINTS`]. In a `const`, an unknown name is a compile error.
