@@ -618,7 +618,7 @@ fn parse_fraction(text: &str) -> Result<f64, String> {
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(timeout) if timeout < PEER_TIMEOUT_MIN => {
-            Err(format!("must be at least {}", format_duration(PEER_TIMEOUT_MIN)))
+            Err(format!("the timeout must be at least {}", format_duration(PEER_TIMEOUT_MIN)))
         }
         Ok(timeout) => Ok(timeout),
         Err(error) => Err(error.to_string()),
@@ -628,7 +628,7 @@ fn peer_timeout(text: &str) -> Result<Duration, String> {
 fn parse_interval(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(interval) if interval < DISK_WATCH_MIN => {
-            Err(format!("must be at least {}", format_duration(DISK_WATCH_MIN)))
+            Err(format!("the interval must be at least {}", format_duration(DISK_WATCH_MIN)))
         }
         Ok(interval) => Ok(interval),
         Err(error) => Err(error.to_string()),
@@ -650,7 +650,7 @@ fn parse_log_bytes(text: &str) -> Result<u64, String> {
     // The cast saturates, which is fine: no disk is that large.
     match (number * factor as f64) as u64 {
         bytes if bytes < LOG_BYTES_MIN => {
-            Err(format!("must be at least {}KB", LOG_BYTES_MIN >> 10))
+            Err(format!("the log size must be at least {}KB", LOG_BYTES_MIN >> 10))
         }
         bytes => Ok(bytes),
     }

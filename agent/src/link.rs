@@ -329,7 +329,7 @@ struct Stream {
 
 #[derive(Debug, thiserror::Error)]
 enum DialError {
-    #[error("could not connect to {address}")]
+    #[error("could not connect to the master at {address}")]
     Connect {
         address: Address,
         #[source]
@@ -337,7 +337,7 @@ enum DialError {
     },
     #[error("could not open a gRPC stream to the master at {address}: {}", .status.message())]
     Open { address: Address, status: Box<tonic::Status> },
-    #[error("{address} accepted the connection but does not respond")]
+    #[error("the master at {address} accepted the connection but does not respond")]
     Silent { address: Address },
 }
 

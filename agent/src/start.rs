@@ -92,7 +92,7 @@ pub enum AgentError {
     GpusNotIsolated(String),
     #[error("could not parse --attributes")]
     Attributes(#[source] ParseAttributesError),
-    #[error("could not use --attributes")]
+    #[error("--attributes exceeds a size limit")]
     AttributeSizes(#[source] AttributeSizeError),
     #[error("could not determine the allowed devices")]
     Devices(#[source] AllowedDevicesError),

@@ -55,8 +55,8 @@ fn task_and_matches<'t>(
             return Ok((task, matches));
         }
     }
-    let of = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
-    Err(Failure::new(format!("the master knows no task {wanted:?}{of}"))
+    let of_framework = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
+    Err(Failure::new(format!("the master knows no task {wanted:?}{of_framework}"))
         .hint("`mezzo ps --all` lists all tasks, including ended tasks"))
 }
 
@@ -273,18 +273,18 @@ struct Named {
 }
 
 /// Returns the id of the matching item from the first group that has a match.
-fn choose_from(what: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String, Failure> {
+fn choose_from(kind: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String, Failure> {
     for group in groups {
-        if let Some(id) = choose(what, wanted, group)? {
+        if let Some(id) = choose(kind, wanted, group)? {
             return Ok(id);
         }
     }
-    Err(Failure::new(format!("the master knows no {what} {wanted:?}"))
-        .hint(format!("`mezzo {what}s` lists them")))
+    Err(Failure::new(format!("the master knows no {kind} {wanted:?}"))
+        .hint(format!("`mezzo {kind}s` lists the {kind}s")))
 }
 
 /// Returns the id of the matching item, if any. Fails if several items match.
-fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, Failure> {
+fn choose(kind: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, Failure> {
     let is_id = |item: &&Named| item.id == wanted;
     let is_name = |item: &&Named| item.names.iter().any(|name| name == wanted);
     // Agent and framework ids all begin with the cluster id, so the part after the last dash is accepted too.
@@ -301,10 +301,10 @@ fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, F
             several => {
                 let shown = several.iter().take(8).copied().collect::<Vec<_>>().join(", ");
                 return Err(Failure::new(format!(
-                    "{} {what}s match {wanted:?}: {shown}",
+                    "{} {kind}s match {wanted:?}: {shown}",
                     several.len()
                 ))
-                .hint(format!("use the full id of one of these {what}s")));
+                .hint(format!("use the full id of one of these {kind}s")));
             }
         }
     }

@@ -128,8 +128,10 @@ impl Agents<'_> {
             agents.retain(|agent| agent.agent_info.id.as_ref() == Some(&id));
         }
         if agents.is_empty() {
-            return Err(Failure::new("found no connected agent for this command")
-                .hint("`mezzo agents` lists the agents and their states"));
+            return Err(Failure::new(
+                "found no agent that is connected to the master, so no images can be managed",
+            )
+            .hint("`mezzo agents` lists the agents and their states"));
         }
         let one = async |agent: &get_agents::Agent| {
             let host = &agent.agent_info.hostname;

@@ -130,7 +130,7 @@ async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Fa
         Err(Interrupted::ReaderGone) => Err(Failure::broken_pipe()),
         Err(Interrupted::Write(error)) => Err(Failure::from(error)),
         Err(Interrupted::Read(problem)) => Err(Failure::new(format!(
-            "the output in {path} of task {} is incomplete: {problem}",
+            "could not read the file {path} of task {} to its end: {problem}",
             task_id.value
         ))),
     }

@@ -118,7 +118,7 @@ async fn number(leader: &Master, master: &str) -> Result<u64, Failure> {
     let found = masters.iter().find(|known| known.address == master);
     found.map(|known| known.node_id).ok_or_else(|| {
         Failure::new(format!("no master has the address {master}"))
-            .hint("`mezzo masters` lists them with their numbers and addresses")
+            .hint("`mezzo masters` lists the masters with their numbers and addresses")
     })
 }
 

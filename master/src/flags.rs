@@ -315,7 +315,7 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         time if time < PEER_TIMEOUT_MIN => {
-            Err(format!("must be at least {} s", PEER_TIMEOUT_MIN.as_secs()))
+            Err(format!("the timeout must be at least {} s", PEER_TIMEOUT_MIN.as_secs()))
         }
         time => Ok(time),
     }
@@ -328,7 +328,8 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let per = positive_duration(per)?;
     if permits == 0 {
         return Err(format!(
-            "`{text}` would never remove an agent; the number before the slash must be at least 1"
+            "the rate limit `{text}` would never remove an agent; the number before the slash must \
+             be at least 1"
         ));
     }
     Ok(RateLimit { permits, per })

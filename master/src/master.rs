@@ -91,7 +91,7 @@ pub enum MasterError {
     Follower(#[source] anyhow::Error),
     #[error(
         "this master had to step down as leader, but raft did not change the leadership in time; \
-         restarting the master"
+         restarting the master to give up the leadership"
     )]
     Stranded,
     /// Internal signal for a requested shutdown; [`run`] returns `Ok` instead.

@@ -37,7 +37,7 @@ const MAX_MISSING: usize = 32;
 pub enum DecodeError {
     #[error("invalid protobuf: {reason}")]
     Malformed { reason: String },
-    #[error("messages are nested more than {limit} deep")]
+    #[error("protobuf messages are nested more than {limit} deep")]
     TooDeep { limit: usize },
     #[error(
         "the decoded message would take more than {limit} bytes of memory; split it into smaller requests"

@@ -84,7 +84,7 @@ pub enum ConnectError {
     },
 
     /// The server refused the subscription.
-    #[error("the {server} at {address} refused the subscription with {code}: {message}")]
+    #[error("the {server} at {address} refused the subscription with status {code}: {message}")]
     Refused {
         /// The kind of server.
         server: ServerKind,
@@ -171,7 +171,7 @@ impl ConnectError {
 #[non_exhaustive]
 pub enum CallError {
     /// The server refused the call.
-    #[error("the {server} refused {call} with {code}: {message}")]
+    #[error("the {server} refused {call} with status {code}: {message}")]
     Refused {
         /// The kind of server.
         server: ServerKind,
@@ -201,12 +201,12 @@ pub enum CallError {
     },
 
     /// The call is invalid and was not sent.
-    #[error("{call} needs {problem}")]
+    #[error("the call was not sent: {call} needs {requirement}")]
     Invalid {
         /// The call's name in the API.
         call: &'static str,
         /// The requirement that the call does not meet.
-        problem: &'static str,
+        requirement: &'static str,
     },
 }
 
@@ -215,7 +215,7 @@ pub enum CallError {
 #[non_exhaustive]
 pub enum Ended {
     /// The framework was torn down by its own call.
-    #[error("the framework was torn down")]
+    #[error("the framework was torn down by its own TEARDOWN call")]
     TornDown,
 
     /// The server sent ERROR. A framework must stop using this id; an executor must exit.
@@ -228,7 +228,7 @@ pub enum Ended {
     },
 
     /// A new subscription after a lost connection was refused.
-    #[error("the {server} refused to renew the subscription with {code}: {message}")]
+    #[error("the {server} refused to renew the subscription with status {code}: {message}")]
     Refused {
         /// The kind of server.
         server: ServerKind,

@@ -261,7 +261,8 @@ async fn rejects_invalid_check_with_reason() {
     let check = HealthCheck::tcp(CheckPort::Own(0));
     let ending = probe.run(task("t").shell("true").health_check(check)).await;
     assert_eq!((ending.state(), ending.reason()), (TaskState::TaskError, Reason::TaskInvalid));
-    let expected = "task 't' has health_check.tcp.port 0, but it must be between 1 and 65535";
+    let expected =
+        "task 't' is invalid: health_check.tcp.port is 0, but it must be between 1 and 65535";
     assert_eq!(ending.message(), expected);
 }
 

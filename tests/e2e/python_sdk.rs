@@ -124,7 +124,7 @@ fn framework_authenticates_with_credential() {
     let refused = output(&mut command(&hello)).expect("Python should run");
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        !refused.status.success() && said.contains("refused the subscription with 401"),
+        !refused.status.success() && said.contains("refused the subscription with status 401"),
         "{said}"
     );
     let credential = keys.path("ops").display().to_string();

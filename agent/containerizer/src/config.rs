@@ -99,8 +99,8 @@ impl ContainerizerConfig {
 /// Failure to start or recover the containerizer.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("{what} '{path}' must be an absolute path")]
-    Relative { what: &'static str, path: PathBuf },
+    #[error("{directory_kind} '{path}' must be an absolute path")]
+    Relative { directory_kind: &'static str, path: PathBuf },
     #[error("could not create directory {path}")]
     Directory {
         path: PathBuf,

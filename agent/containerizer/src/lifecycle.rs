@@ -200,7 +200,7 @@ impl ContainerTask {
             };
             let outcome = shared.checks.run_probe(target, probe, timeout, launcher).await;
             if let CheckOutcome::Unavailable(reason) = &outcome {
-                tracing::warn!(%container, ?kind, reason, "could not run a check");
+                tracing::warn!(%container, ?kind, reason, "could not run a task's health check or general check");
             }
             shared.emit(ContainerEvent::Checked { container, kind, outcome }).await;
         });

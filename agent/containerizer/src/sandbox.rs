@@ -71,9 +71,9 @@ pub struct Sandbox {
 #[derive(Debug, thiserror::Error)]
 pub enum SandboxError {
     #[error(
-        "{what} id '{id}' cannot name a directory: it must be 1 to {NAME_MAX} bytes without '/' and control characters, and not '.' or '..'"
+        "{id_kind} id '{id}' cannot name a directory: it must be 1 to {NAME_MAX} bytes without '/' and control characters, and not '.' or '..'"
     )]
-    BadComponent { what: &'static str, id: String },
+    BadComponent { id_kind: &'static str, id: String },
     #[error("could not create directory {path}")]
     Create {
         path: PathBuf,
@@ -105,14 +105,14 @@ pub enum SandboxError {
 /// Returns the path of a sandbox, which need not exist.
 pub fn sandbox_path(work_dir: &Path, of: &SandboxId) -> Result<PathBuf, SandboxError> {
     let mut path = work_dir.to_owned();
-    for (group, what, id) in [
+    for (group, id_kind, id) in [
         ("slaves", "agent", of.agent.as_str()),
         ("frameworks", "framework", of.framework.as_str()),
         ("executors", "executor", of.executor.as_str()),
         ("runs", "container", of.container.as_str()),
     ] {
         path.push(group);
-        path.push(component(what, id)?);
+        path.push(component(id_kind, id)?);
     }
     Ok(path)
 }
@@ -147,17 +147,17 @@ impl SandboxId {
     }
 }
 
-fn component<'a>(what: &'static str, id: &'a str) -> Result<&'a str, SandboxError> {
+fn component<'a>(id_kind: &'static str, id: &'a str) -> Result<&'a str, SandboxError> {
     if id.is_empty()
         || id.len() > NAME_MAX
         || matches!(id, "." | "..")
         || id.chars().any(|c| c == '/' || c.is_control())
     {
-        return Err(SandboxError::BadComponent { what, id: id.to_owned() });
+        return Err(SandboxError::BadComponent { id_kind, id: id.to_owned() });
     }
     // A container named "latest" would collide with the link `runs/latest`.
-    if what == "container" && id == "latest" {
-        return Err(SandboxError::BadComponent { what, id: id.to_owned() });
+    if id_kind == "container" && id == "latest" {
+        return Err(SandboxError::BadComponent { id_kind, id: id.to_owned() });
     }
     Ok(id)
 }
@@ -292,7 +292,7 @@ mod tests {
         let work = Path::new("/work");
         for bad in ["", ".", "..", "a/b", "a\0b", "latest", &"x".repeat(256)] {
             let refused = sandbox_path(work, &of(bad)).expect_err("must be refused");
-            assert!(matches!(refused, SandboxError::BadComponent { what: "container", .. }));
+            assert!(matches!(refused, SandboxError::BadComponent { id_kind: "container", .. }));
         }
         sandbox_path(work, &of("fine.id_1-2")).expect("a path");
     }

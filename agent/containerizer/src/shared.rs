@@ -72,11 +72,11 @@ impl Shared {
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
     ) -> Result<Shared, StartError> {
-        for (what, path) in
+        for (directory_kind, path) in
             [("work directory", &config.work_dir), ("runtime directory", &config.runtime_dir)]
         {
             if !path.is_absolute() {
-                return Err(StartError::Relative { what, path: path.clone() });
+                return Err(StartError::Relative { directory_kind, path: path.clone() });
             }
         }
         let isolators = Isolators::parse(&config.isolation, &config.isolation_options)

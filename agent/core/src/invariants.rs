@@ -10,66 +10,84 @@ use crate::tasks::TaskKey;
 /// A broken invariant, which is always a bug. The messages name the invariants of `ARCHITECTURE.md`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("no-task-lost: task {0:?} is live but has no container")]
+    #[error("no-task-lost: invariant violated: task {0:?} is live but has no container")]
     NoContainer(TaskKey),
-    #[error("no-task-lost: task {0:?} has ended without a terminal status update")]
+    #[error(
+        "no-task-lost: invariant violated: task {0:?} has ended without a terminal status update"
+    )]
     SilentEnding(TaskKey),
     #[error(
-        "updates-in-order: the latest status of task {0:?} is not the last entry in its queue of \
+        "updates-in-order: invariant violated: the latest status of task {0:?} is not the last entry in its queue of \
          status updates"
     )]
     NewestUpdate(TaskKey),
-    #[error("updates-in-order: status updates are queued for unknown task {0:?}")]
+    #[error(
+        "updates-in-order: invariant violated: status updates are queued for unknown task {0:?}"
+    )]
     StrayUpdates(TaskKey),
-    #[error("updates-in-order: {0}")]
+    #[error("updates-in-order: invariant violated: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
-    #[error("tasks-outlive-us: container {0} belongs to {1}, which uses a different container")]
+    #[error(
+        "tasks-outlive-us: invariant violated: container {0} belongs to the task or executor \
+         {1}, which uses a different container"
+    )]
     TwoContainers(ContainerId, String),
-    #[error("no-task-lost: executor {0:?} has not ended but has no container")]
+    #[error("no-task-lost: invariant violated: executor {0:?} has not ended but has no container")]
     NoExecutorContainer(ExecutorKey),
-    #[error("no-task-lost: executor {0:?} and task {1:?} do not refer to each other")]
+    #[error(
+        "no-task-lost: invariant violated: executor {0:?} and task {1:?} do not refer to each other"
+    )]
     TaskExecutorMismatch(ExecutorKey, TaskKey),
     #[error(
-        "no-task-lost: task {1:?} has the wrong number of entries in the queue of executor {0:?}"
+        "no-task-lost: invariant violated: task {1:?} has the wrong number of entries in the queue of executor {0:?}"
     )]
     Queue(ExecutorKey, TaskKey),
-    #[error("executor {0:?} has a deadline, but no timer is set for it")]
+    #[error("agent: invariant violated: executor {0:?} has a deadline, but no timer is set for it")]
     NoExecutorTimer(ExecutorKey),
-    #[error("no-operation-lost: operation {0} has ended without a terminal status update")]
+    #[error(
+        "no-operation-lost: invariant violated: operation {0} has ended without a terminal status update"
+    )]
     SilentOperation(Uuid16),
-    #[error("no-operation-lost: status updates are queued for an unknown operation")]
+    #[error(
+        "no-operation-lost: invariant violated: status updates are queued for an unknown operation"
+    )]
     StrayOperation,
     #[error(
-        "no-operation-lost: the agent's total resources ({0}) do not add up to the configured \
+        "no-operation-lost: invariant violated: the agent's total resources ({0}) do not add up to the configured \
          quantities"
     )]
     Total(String),
     #[error(
-        "no-operation-lost: {0} messages from the master are deferred, but no volume is being \
+        "no-operation-lost: invariant violated: {0} messages from the master are deferred, but no volume is being \
          created"
     )]
     Waiting(usize),
     #[error(
-        "tasks-outlive-us: container {0} belongs to no live task or executor, but is not being \
+        "tasks-outlive-us: invariant violated: container {0} belongs to no live task or executor, but is not being \
          destroyed"
     )]
     Orphan(ContainerId),
     #[error(
-        "persist-before-promise: an effect waits for checkpoint write {0}, which is not queued \
-         before the effect"
+        "persist-before-promise: invariant violated: an action of the agent waits for \
+         checkpoint write {0}, which is not queued \
+         before the action"
     )]
     Position(Position),
-    #[error("bounded: timer {0} is set, but no task or executor has that deadline")]
+    #[error(
+        "bounded: invariant violated: timer {0} is set, but no task or executor has that deadline"
+    )]
     StrayTimer(String),
-    #[error("task {0:?} has a deadline, but no timer is set for it")]
+    #[error("agent: invariant violated: task {0:?} has a deadline, but no timer is set for it")]
     NoTimer(TaskKey),
     #[error(
-        "bounded: the {what} of framework {framework} use {bytes} bytes, but its memory budget \
+        "bounded: invariant violated: the {item_kind} of framework {framework} use {bytes} \
+         bytes, but its memory budget \
          records {counted}"
     )]
-    Memory { what: &'static str, framework: String, counted: usize, bytes: usize },
+    Memory { item_kind: &'static str, framework: String, counted: usize, bytes: usize },
     #[error(
-        "framework {framework} has {tasks} tasks and executors, but its counter says {counted}"
+        "agent: invariant violated: framework {framework} has {tasks} tasks and executors, but \
+         its counter says {counted}"
     )]
     FrameworkCount { framework: String, counted: usize, tasks: usize },
 }

@@ -45,7 +45,10 @@ impl ConfinementPlan {
     pub fn new(spec: &Confinement) -> Result<Self, String> {
         let path = |bytes: &Vec<u8>| match bytes.first() {
             Some(b'/') => text("the confinement path", bytes.clone()),
-            _ => Err(format!("{:?} is not an absolute path", String::from_utf8_lossy(bytes))),
+            _ => Err(format!(
+                "invalid launch request: the confinement path {:?} is not an absolute path",
+                String::from_utf8_lossy(bytes)
+            )),
         };
         if path_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
             return Err(

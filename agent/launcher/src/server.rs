@@ -382,8 +382,9 @@ impl Server {
         }
     }
 
-    /// Forks a helper that starts a command in a container. The table tracks neither process: the client gets reports
-    /// on its socket, and `reap` ignores unknown children.
+    /// Forks a helper that starts a command, such as a health check, in a running container. Neither process is added
+    /// to the table of containers, so `reap` ignores their exits. The client learns how the command went from a socket
+    /// that it passed with the request.
     fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> Answer {
         let mut inherits_environment = false;
         if !call.container.is_empty() {

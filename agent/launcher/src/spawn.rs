@@ -32,7 +32,7 @@ pub struct Launcher {
 /// Failure to start or reach a launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    #[error("could not run {program:?}")]
+    #[error("could not run the launcher binary {program:?}")]
     Run { program: PathBuf, source: io::Error },
     #[error("could not start the launcher {program:?}: {message}")]
     Start { program: PathBuf, message: String },

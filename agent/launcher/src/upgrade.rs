@@ -27,9 +27,9 @@ pub enum Upgrade {
 pub enum UpgradeError {
     #[error("could not query the running launcher")]
     Ask(#[source] ClientError),
-    #[error("could not compare {path:?} with the running launcher")]
+    #[error("could not compare the launcher binary {path:?} with the running launcher")]
     Compare { path: PathBuf, source: io::Error },
-    #[error("could not run {path:?}")]
+    #[error("could not run the new launcher binary {path:?}")]
     Run { path: PathBuf, source: io::Error },
     #[error(
         "the new launcher binary {path:?} did not report the state formats that it supports \

@@ -36,7 +36,7 @@ const HOLE_BYTES_MIN: u64 = 64 << 20;
 /// Failure to read a sandbox file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
-    #[error("{0} is missing: name the task and the file to read")]
+    #[error("the request field {0} is missing: name the task and the file to read")]
     Incomplete(&'static str),
     #[error("path '{path}' must be relative to the sandbox, without '..'")]
     Path { path: String },

@@ -13,16 +13,17 @@ const NAME: &str = "agent-id";
 /// The records and the runtime directory belong to different agents.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} says that agent '{expected}' runs from this runtime directory, but the checkpoint \
-     records in {work_dir} are {found}. Mount the disk with its records or correct --work-dir. To \
+    "{path} says that agent '{agent_id}' runs from this runtime directory, but the checkpoint \
+     records in {work_dir} are {missing_or_foreign}. Mount the disk with the records of that \
+     agent or correct --work-dir. To \
      run a second agent, use another --runtime-dir and --cgroups-root. To abandon agent \
-     '{expected}' and kill its tasks, remove {path}"
+     '{agent_id}' and kill its tasks, remove {path}"
 )]
 pub struct MarkerError {
     path: PathBuf,
-    expected: String,
+    agent_id: String,
     work_dir: PathBuf,
-    found: String,
+    missing_or_foreign: String,
 }
 
 /// Checks that this agent may use `runtime_dir`. `id` is the agent id from the records, if any.
@@ -36,11 +37,11 @@ pub(crate) fn check(
     if expected.is_empty() || id == Some(expected.as_str()) {
         return Ok(());
     }
-    let found = match id {
+    let missing_or_foreign = match id {
         Some(id) => format!("those of agent '{id}'"),
         None => "missing".to_owned(),
     };
-    Err(MarkerError { path, expected, work_dir: work_dir.to_owned(), found })
+    Err(MarkerError { path, agent_id: expected, work_dir: work_dir.to_owned(), missing_or_foreign })
 }
 
 /// Records `id` as the owner of `runtime_dir`.

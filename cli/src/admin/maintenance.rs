@@ -216,7 +216,9 @@ fn parse_machine(text: &str) -> Result<v1::MachineId, String> {
     };
     match text.split_once('/') {
         Some((host, address)) if !host.is_empty() && ip(address) => Ok(id(host, address)),
-        Some(_) => Err(format!("`{text}` is not HOST/IP, such as node7/10.0.0.7")),
+        Some(_) => {
+            Err(format!("machine `{text}` is not of the form HOST/IP, such as node7/10.0.0.7"))
+        }
         None if text.is_empty() => {
             Err("the machine name is empty; use HOST, HOST/IP or IP".to_owned())
         }

@@ -209,7 +209,7 @@ impl<S> Daemon<S> {
             Ok(address) => Ok(address),
             Err(_) => {
                 self.end().await?;
-                Err(Failure::new("a daemon exited before it was ready"))
+                Err(Failure::new("the master or agent of `mezzo dev` exited before it was ready"))
             }
         }
     }

@@ -159,7 +159,11 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
     if recovery.is_done() {
         return Ok(());
     }
-    Err(Failure::new("the recovery was not carried out, and nothing was changed").hint(
+    Err(Failure::new(
+        "the cluster was not recovered from this master, because that can lose data and needs \
+         confirmation; nothing was changed in the work directory",
+    )
+    .hint(
         "if a majority of the masters can be started, start them; if they are permanently lost, \
          add --yes-lose-what-the-others-had",
     ))

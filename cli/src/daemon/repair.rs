@@ -19,5 +19,6 @@ pub(crate) fn print(
         return Ok(());
     }
     let next = instead.unwrap_or("add --yes to repair; a copy of the damaged store is kept");
-    Err(Failure::new("the store was not repaired, and nothing was changed").hint(next))
+    Err(Failure::new("the store is damaged and was not repaired; nothing was changed on disk")
+        .hint(next))
 }

@@ -181,7 +181,11 @@ fn verify(place: &WorkDir) -> Result<(), Failure> {
     let lines: String = faults.iter().map(|fault| format!("problem: {fault}\n")).collect();
     print_text(&lines)?;
     let count = faults.len();
-    let what = if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };
-    Err(Failure::new(format!("found {what} in the master's store in {}", place.work_dir.display()))
-        .hint(stored.remedy()))
+    let problem_count =
+        if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };
+    Err(Failure::new(format!(
+        "found {problem_count} in the master's store in {}",
+        place.work_dir.display()
+    ))
+    .hint(stored.remedy()))
 }

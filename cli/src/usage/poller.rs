@@ -83,8 +83,8 @@ impl Poller {
                 self.take(answer, &mut before, &mut seen);
             }
         }
-        if let (Some(only), 0) = (only, seen.agents) {
-            return Err(Failure::new(format!("no agent {only:?} is connected to the master"))
+        if let (Some(agent), 0) = (only, seen.agents) {
+            return Err(Failure::new(format!("no agent {agent:?} is connected to the master"))
                 .hint("`mezzo agents` lists the agents and their states"));
         }
         // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent

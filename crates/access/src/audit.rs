@@ -43,7 +43,10 @@ impl Audited {
         let Self { principal, order, .. } = &self;
         match outcome {
             Ok(_) => {
-                tracing::info!(target: "mezzo::audit", principal, order, "request carried out")
+                tracing::info!(
+                    target: "mezzo::audit", principal, request = order,
+                    "request carried out"
+                )
             }
             Err(reason) => {
                 // The reason may contain text from the client. Convert it to a string, because the logger quotes and
@@ -52,7 +55,7 @@ impl Audited {
                 let reason = truncated(&reason).to_owned();
                 if may_log_refusal(Some(principal), principal.len() + order.len() + reason.len()) {
                     tracing::warn!(
-                        target: "mezzo::audit", principal, order, reason,
+                        target: "mezzo::audit", principal, request = order, reason,
                         "request refused"
                     );
                 }
@@ -66,7 +69,7 @@ impl Drop for Audited {
         let Self { principal, order, is_noted } = self;
         if !*is_noted {
             tracing::info!(
-                target: "mezzo::audit", principal, order,
+                target: "mezzo::audit", principal, request = order,
                 "request interrupted; its outcome is unknown"
             );
         }

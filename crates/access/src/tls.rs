@@ -34,8 +34,8 @@ pub enum TlsError {
         #[source]
         source: io::Error,
     },
-    #[error("found no {what} in {path}; the file must be in PEM format")]
-    Empty { what: &'static str, path: PathBuf },
+    #[error("found no {pem_item} in {path}; the file must be in PEM format")]
+    Empty { pem_item: &'static str, path: PathBuf },
     #[error("invalid certificate in {path}")]
     Unusable {
         path: PathBuf,
@@ -201,7 +201,7 @@ impl Files {
             read_secret(key).map_err(|source| TlsError::Read { path: key.clone(), source })?;
         let chain = certificates(&cert_pem, cert)?;
         let private = PrivateKeyDer::from_pem_slice(&key_pem)
-            .map_err(|_| TlsError::Empty { what: "private key", path: key.clone() })?;
+            .map_err(|_| TlsError::Empty { pem_item: "private key", path: key.clone() })?;
         let unusable = |source| TlsError::Unusable { path: cert.clone(), source };
         let client =
             client.with_client_auth_cert(chain.clone(), private.clone_key()).map_err(unusable)?;
@@ -238,7 +238,7 @@ fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>,
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(TlsError::Empty { what: "certificate", path: path.to_owned() }),
+        _ => Err(TlsError::Empty { pem_item: "certificate", path: path.to_owned() }),
     }
 }
 

@@ -136,7 +136,11 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
         let action = match (action, sleep.map(str::parse)) {
             ("kill", _) => Action::Kill,
             (_, Some(Ok(ms))) => Action::Sleep(Duration::from_millis(ms)),
-            _ => return Err(format!("'{part}': the action must be kill or sleep(MILLISECONDS)")),
+            _ => {
+                return Err(format!(
+                    "invalid fault point setting '{part}': the action must be kill or sleep(MILLISECONDS)"
+                ));
+            }
         };
         triggers.push(Trigger { action, at });
     }

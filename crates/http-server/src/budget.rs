@@ -39,11 +39,11 @@ pub struct Charge {
 /// The error for a reservation that does not fit in the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the server is busy: requests and responses in progress have reached the limit of {of} bytes \
+    "the server is busy: requests and responses in progress have reached the limit of {limit} bytes \
      of memory; try again"
 )]
 pub struct Busy {
-    of: usize,
+    limit: usize,
 }
 
 impl From<Busy> for Status {
@@ -65,7 +65,7 @@ impl Budget {
         if bytes <= FREE_BYTES {
             return Ok(Charge { bytes, pages: None });
         }
-        let busy = Busy { of: self.bytes };
+        let busy = Busy { limit: self.bytes };
         let pages = u32::try_from(bytes.div_ceil(PAGE)).map_err(|_| busy)?;
         let take = || Arc::clone(&self.pages).try_acquire_many_owned(pages);
         let missing = || (pages as usize).saturating_sub(self.pages.available_permits()) * PAGE;

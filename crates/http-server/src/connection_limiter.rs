@@ -130,7 +130,7 @@ impl ConnectionLimiter {
             tracing::warn!(
                 %error,
                 open = self.open(),
-                displaced = self.displaced(),
+                evicted_connections = self.displaced(),
                 "cannot accept connections for lack of file descriptors or memory; closing idle \
                  connections while new connections wait; raise the limit of open files (ulimit \
                  -n) to allow more connections"
@@ -160,7 +160,7 @@ impl ConnectionLimiter {
             tracing::warn!(
                 limit = self.shared.limit,
                 refused = self.refused(),
-                displaced = self.displaced(),
+                evicted_connections = self.displaced(),
                 "too many connections: closing idle and (if authentication is required) \
                  unauthenticated connections, or else refusing new ones; raise the limit of open \
                  files to allow more"

@@ -63,7 +63,11 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
                 }
             }
             Some(LogEvent::Leader { .. }) => {}
-            other => return Err(format!("unexpected: {other:?}").into()),
+            event => {
+                return Err(
+                    format!("unexpected log event while waiting for a commit: {event:?}").into()
+                );
+            }
         }
     }
     report(name, samples, start.elapsed());

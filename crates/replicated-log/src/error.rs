@@ -20,7 +20,7 @@ pub enum StartError {
 
     /// The store was created by another node.
     #[error(
-        "the replicated log on disk belongs to node {found}, not to node {node_id}; start the log \
+        "the replicated log on disk belongs to node {found}, not to node {node_id}; start this node \
          with its original node id"
     )]
     OtherNode { found: u64, node_id: u64 },
@@ -88,8 +88,8 @@ pub enum StartError {
     )]
     StateAheadOfLog { applied: u64, last: u64 },
 
-    #[error("the replicated log's records are damaged: {what}; restore the store from a backup")]
-    Damaged { what: String },
+    #[error("the replicated log's records are damaged: {reason}; restore the store from a backup")]
+    Damaged { reason: String },
 
     #[error("could not read the replicated log from disk")]
     Read(#[source] ReadError),
@@ -97,8 +97,8 @@ pub enum StartError {
     #[error("could not create the replicated log on disk")]
     Write(#[source] WriteError),
 
-    #[error("could not start the raft node: {what}")]
-    Raft { what: String },
+    #[error("could not start the raft node: {reason}")]
+    Raft { reason: String },
 
     #[error("could not start the replicated log's thread")]
     Thread(#[source] std::io::Error),
@@ -122,8 +122,8 @@ pub enum LogError {
     Restore(#[source] std::sync::Arc<StateError>),
 
     /// Raft returned an error, or the log could not be read for raft.
-    #[error("the raft node failed: {what}")]
-    Raft { what: String },
+    #[error("the raft node failed: {reason}")]
+    Raft { reason: String },
 }
 
 /// Reason why a message from another node was rejected. The log treats the message as lost.
@@ -139,23 +139,23 @@ pub enum MessageError {
     Misdirected { to: u64, node_id: u64 },
 
     #[error(
-        "a raft message of node {from} came from node {sender}; check that each node has the \
-         correct addresses of the other nodes"
+        "a raft message of node {from} came from node {sender}, but a node may send only its own \
+         messages; check that each node has the correct addresses of the other nodes"
     )]
     Misattributed { from: u64, sender: u64 },
 
     /// The message was not decoded, because it contains a snapshot or too many entries. Decoding it could take far more
     /// memory than any valid message.
-    #[error("rejected a raft message from node {sender:?} without decoding it: {what}")]
-    Oversized { sender: Option<u64>, what: &'static str },
+    #[error("rejected a raft message from node {sender:?} without decoding it: {reason}")]
+    Oversized { sender: Option<u64>, reason: &'static str },
 
     /// The message type is not used between nodes, or the term or sender is missing.
-    #[error("rejected a raft message of type {kind} from node {from}: {what}")]
-    Unexpected { kind: i32, from: u64, what: &'static str },
+    #[error("rejected a raft message of type {kind} from node {from}: {reason}")]
+    Unexpected { kind: i32, from: u64, reason: &'static str },
 
     /// A healthy member would never send this message, and processing it would crash the log.
-    #[error("rejected a raft message from node {from}: {what}")]
-    Unsound { from: u64, what: &'static str },
+    #[error("rejected a raft message from node {from}: {reason}")]
+    Unsound { from: u64, reason: &'static str },
 
     /// The message is a raft response from a node that is not, or is no longer, a member of the group.
     #[error("rejected a raft message from node {from}, which is not a member of the group")]
@@ -165,8 +165,8 @@ pub enum MessageError {
 /// Failure of a snapshot transfer. The sender retries.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    #[error("invalid snapshot frame: {what}")]
-    Damaged { what: &'static str },
+    #[error("invalid snapshot frame: {reason}")]
+    Damaged { reason: &'static str },
 
     #[error(
         "the snapshot belongs to raft group {found}, but this node belongs to group {expected}"
@@ -209,9 +209,9 @@ pub enum StateError {
     /// The sender's log and state are inconsistent.
     #[error(
         "could not build a snapshot, because the log and the stored state are inconsistent: \
-         {what}"
+         {reason}"
     )]
-    Unfit { what: String },
+    Unfit { reason: String },
 
     /// The sender has a key that does not fit in a frame.
     #[error(

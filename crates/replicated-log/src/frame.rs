@@ -203,8 +203,8 @@ fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], StateError> {
     Ok(*taken)
 }
 
-pub(crate) fn damaged(what: &'static str) -> StateError {
-    StateError::Damaged { what }
+pub(crate) fn damaged(reason: &'static str) -> StateError {
+    StateError::Damaged { reason }
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Node {
             ..raft::Config::default()
         };
         let raw = RawNode::new(&raft_config, storage, &drain::logger())
-            .map_err(|error| StartError::Raft { what: error.to_string() })?;
+            .map_err(|error| StartError::Raft { reason: error.to_string() })?;
         Ok(Self {
             raw,
             election: Election::new(config.seed, config.node_id, config.election_ticks),
@@ -314,5 +314,5 @@ impl Node {
 }
 
 pub(crate) fn raft_failed(error: raft::Error) -> LogError {
-    LogError::Raft { what: error.to_string() }
+    LogError::Raft { reason: error.to_string() }
 }

@@ -88,15 +88,15 @@ impl ChecksumSink<'_> {
     }
 }
 
-fn unfit(what: &str) -> StateError {
-    StateError::Unfit { what: what.to_owned() }
+fn unfit(reason: &str) -> StateError {
+    StateError::Unfit { reason: reason.to_owned() }
 }
 
 impl From<RecordError> for StateError {
     fn from(error: RecordError) -> Self {
         match error {
             RecordError::Read(error) => Self::Read(error),
-            RecordError::Damaged(what) => Self::Unfit { what },
+            RecordError::Damaged(reason) => Self::Unfit { reason },
         }
     }
 }

@@ -471,15 +471,15 @@ fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), Star
     }
 }
 
-fn damaged(what: String) -> StartError {
-    StartError::Damaged { what }
+fn damaged(reason: String) -> StartError {
+    StartError::Damaged { reason }
 }
 
 impl From<RecordError> for StartError {
     fn from(error: RecordError) -> Self {
         match error {
             RecordError::Read(error) => Self::Read(error),
-            RecordError::Damaged(what) => Self::Damaged { what },
+            RecordError::Damaged(reason) => Self::Damaged { reason },
         }
     }
 }

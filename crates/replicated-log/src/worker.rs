@@ -51,7 +51,7 @@ impl Worker {
     pub fn run(mut self) {
         // Raft panics on errors such as a failed read. Stop only the log, not the process.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.rounds()))
-            .unwrap_or_else(|panic| Err(LogError::Raft { what: panic_text(&*panic) }));
+            .unwrap_or_else(|panic| Err(LogError::Raft { reason: panic_text(&*panic) }));
         self.inbox.queue.close();
         if let Ok(status) = self.inbox.status.lock().as_deref_mut() {
             status.leading = None;

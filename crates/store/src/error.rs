@@ -64,15 +64,16 @@ pub enum OpenError {
     NewerFormat { dir: PathBuf, found: u32, supported: u32 },
 
     #[error(
-        "store {dir} belongs to a Mezzo {found}, not to a Mezzo {expected}; use the {expected}'s own directory"
+        "store {dir} belongs to a Mezzo {found_daemon}, not to a Mezzo {expected_daemon}; use the \
+         {expected_daemon}'s own directory"
     )]
-    OtherKind { dir: PathBuf, found: String, expected: &'static str },
+    OtherKind { dir: PathBuf, found_daemon: String, expected_daemon: &'static str },
 
     #[error(
-        "store {dir} belongs to {found:?}, not to {expected:?}; use the directory that belongs to \
-         {expected:?}"
+        "store {dir} belongs to {found_owner:?}, not to {expected_owner:?} (an owner is a cluster \
+         id or an agent id); use the directory that belongs to {expected_owner:?}"
     )]
-    OtherOwner { dir: PathBuf, found: String, expected: String },
+    OtherOwner { dir: PathBuf, found_owner: String, expected_owner: String },
 
     #[error(
         "store {dir} is damaged; run `mezzo {kind} repair` to see which records can be recovered, \

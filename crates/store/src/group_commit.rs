@@ -525,7 +525,8 @@ impl GroupCommit {
                 drop(state);
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();
                 tracing::info!(
-                    store = %self.dir.display(), seconds, held, waiting,
+                    store = %self.dir.display(), full_for_seconds = seconds, held_batches = held,
+                    waiting_for_sync = waiting,
                     "the disk has free space again: the store resumes writing"
                 );
             }

@@ -124,8 +124,8 @@ pub(crate) fn check_fit(marker: Marker, dir: &Path, layout: &Layout) -> Result<(
     if marker.kind != layout.kind {
         return Err(OpenError::OtherKind {
             dir: dir.to_owned(),
-            found: marker.kind,
-            expected: layout.kind,
+            found_daemon: marker.kind,
+            expected_daemon: layout.kind,
         });
     }
     if marker.version > layout.version {

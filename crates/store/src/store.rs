@@ -110,8 +110,8 @@ impl Store {
             Some(found) if found == owner => Ok(()),
             Some(found) => Err(ClaimError::Owned(OpenError::OtherOwner {
                 dir: self.dir().to_owned(),
-                found,
-                expected: owner.to_owned(),
+                found_owner: found,
+                expected_owner: owner.to_owned(),
             })),
             None => Ok(self.write_and_sync(Batch::new().put(
                 DEFAULT_COLUMN_FAMILY_NAME,

@@ -17,7 +17,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 pub enum ServiceError {
     #[error("could not use the socket {0:?} given in NOTIFY_SOCKET")]
     Socket(OsString, #[source] io::Error),
-    #[error("invalid {name} {value:?}: must be a non-negative integer")]
+    #[error("invalid environment variable {name}={value:?}: must be a non-negative integer")]
     Number { name: &'static str, value: OsString },
 }
 
@@ -211,7 +211,7 @@ mod tests {
         let error = manager.service(&[("WATCHDOG_USEC", "soon")]).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "invalid WATCHDOG_USEC \"soon\": must be a non-negative integer"
+            "invalid environment variable WATCHDOG_USEC=\"soon\": must be a non-negative integer"
         );
     }
 }

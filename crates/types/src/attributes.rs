@@ -43,11 +43,11 @@ pub struct AttributeError {
 /// The reason why an attribute is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeFault {
-    #[error("it has no name")]
+    #[error("the attribute has no name")]
     NoName,
-    #[error("its type is {0}; an attribute's type must be SCALAR, RANGES or TEXT")]
+    #[error("the attribute's type is {0}; an attribute's type must be SCALAR, RANGES or TEXT")]
     Type(String),
-    #[error("its type is {kind} but it has no `{field}`")]
+    #[error("the attribute's type is {kind} but it has no `{field}`")]
     NoValue { kind: &'static str, field: &'static str },
     #[error("{0}")]
     Value(String),
@@ -176,8 +176,9 @@ fn read_message(message: &v1::Attribute) -> Result<Attribute, AttributeFault> {
     let value = match kind {
         wire_value::Type::Scalar => {
             let value = message.scalar.as_ref().ok_or(missing("scalar"))?.value;
-            let scalar = Scalar::from_f64(value)
-                .map_err(|error| AttributeFault::Value(format!("its number {value} {error}")))?;
+            let scalar = Scalar::from_f64(value).map_err(|error| {
+                AttributeFault::Value(format!("the attribute's number {value} is invalid: {error}"))
+            })?;
             AttributeValue::Scalar(scalar)
         }
         wire_value::Type::Ranges => {
@@ -285,7 +286,7 @@ mod tests {
         assert_eq!(say("a:[1-x]"), "column 6: expected a whole number, found `x`");
         assert_eq!(
             say(r#"[{"name":"a","type":"SET","set":{"item":["x"]}}]"#),
-            "attribute 1 (`a`): its type is SET; an attribute's type must be SCALAR, RANGES or TEXT"
+            "attribute 1 (`a`): the attribute's type is SET; an attribute's type must be SCALAR, RANGES or TEXT"
         );
     }
 }

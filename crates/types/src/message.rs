@@ -35,24 +35,24 @@ pub struct ResourceError {
 /// The reason why a resource is invalid.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ResourceFault {
-    #[error("it has no name")]
+    #[error("the resource has no name")]
     NoName,
-    #[error("its type is {0}; a resource's type must be SCALAR, RANGES or SET")]
+    #[error("the resource's type is {0}; a resource's type must be SCALAR, RANGES or SET")]
     Type(String),
-    #[error("its type is {kind} but it has no `{field}`")]
+    #[error("the resource's type is {kind} but it has no `{field}`")]
     NoValue { kind: &'static str, field: &'static str },
     #[error(
-        "its type is {kind} but it also has `{field}`; set only the value field that matches the \
+        "the resource's type is {kind} but it also has `{field}`; set only the value field that matches the \
          type"
     )]
     TwoValues { kind: &'static str, field: &'static str },
-    #[error("its amount {value} {error}")]
+    #[error("the resource's amount {value} is invalid: {error}")]
     Amount { value: f64, error: ScalarError },
-    #[error("its amount is {0}; amounts must not be negative")]
+    #[error("the resource's amount is {0}; amounts must not be negative")]
     Negative(f64),
-    #[error("its amount {0} rounds to 0; the smallest amount is 0.001")]
+    #[error("the resource's amount {0} rounds to 0; the smallest amount is 0.001")]
     RoundsToZero(f64),
-    #[error("its amount is {0}; GPUs must be whole numbers")]
+    #[error("the resource's amount is {0}; GPUs must be whole numbers")]
     FractionOfGpu(Scalar),
     #[error("{0}")]
     Range(RangeError),
@@ -63,7 +63,7 @@ pub enum ResourceFault {
     #[error("{0}")]
     Role(RoleError),
     #[error(
-        "its deprecated field `role` or `reservation` contradicts its field `reservations`; set \
+        "the resource's deprecated field `role` or `reservation` contradicts its field `reservations`; set \
          only `reservations`"
     )]
     BothFormats,
@@ -86,13 +86,15 @@ pub enum ResourceFault {
          role in the previous entry"
     )]
     NotBelow { level: usize, role: String, above: String },
-    #[error("it sets the field `disk`, which is allowed only for the resource named `disk`")]
+    #[error(
+        "the resource sets the field `disk`, which is allowed only for the resource named `disk`"
+    )]
     DiskInfo,
-    #[error("its `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW")]
+    #[error("the resource's `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW")]
     DiskSourceType,
-    #[error("its `disk.source.{0}` does not match its `disk.source.type`")]
+    #[error("the resource's `disk.source.{0}` does not match its `disk.source.type`")]
     DiskSourceField(&'static str),
-    #[error("its `disk.persistence.id` {0}")]
+    #[error("the resource's `disk.persistence.id` is invalid: {0}")]
     PersistenceId(crate::IdError),
     #[error("a persistent volume must be reserved; reserve the disk first")]
     UnreservedVolume,

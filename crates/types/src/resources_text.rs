@@ -280,7 +280,7 @@ mod tests {
         );
         assert_eq!(
             refuse(r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]"#),
-            "resource 1 (`cpus`): its amount is -1; amounts must not be negative"
+            "resource 1 (`cpus`): the resource's amount is -1; amounts must not be negative"
         );
         assert!(refuse(r#"[{"type":"SCALAR"}]"#).contains("Missing required fields: name"));
     }

@@ -10,9 +10,9 @@ pub struct Scalar(i64);
 /// The reason why a number is not a valid amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScalarError {
-    #[error("is not a finite number")]
+    #[error("the value is not a finite number")]
     NotFinite,
-    #[error("exceeds the maximum of 10^12")]
+    #[error("the value exceeds the maximum of 10^12")]
     TooLarge,
 }
 

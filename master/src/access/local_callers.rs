@@ -40,28 +40,28 @@ impl RequestKind {
     /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
     /// other callers.
     fn check(self, caller: Owner, trusted: TrustedUsers) -> Result<(), String> {
-        let caller = match caller {
+        let who_the_caller_is = match caller {
             Owner::User(user) if trusted.contains(user) => return Ok(()),
             Owner::Remote if self != RequestKind::Backup => return Ok(()),
             Owner::User(user) => format!("the caller is user {user}"),
             Owner::Remote => "the caller is on another machine".to_owned(),
             Owner::Nobody => "the caller has closed its connection".to_owned(),
         };
-        let refused = match self {
+        let action = match self {
             RequestKind::Backup => "take a backup",
             RequestKind::Membership => "change the masters of this cluster",
             RequestKind::Messages => {
                 return Err(format!(
                     "without authentication, all masters on one machine must run as the same \
-                     user, but {caller}; start the masters as the same user, or give them TLS \
-                     certificates"
+                     user, but {who_the_caller_is}; start the masters as the same user, or give \
+                     them TLS certificates"
                 ));
             }
         };
         Err(format!(
-            "without credentials only root and the master's own user may {refused}, and only on \
-             the machine of the leading master, but {caller}; use sudo on that machine, or start \
-             the masters with --credentials or --tls-ca"
+            "without credentials only root and the master's own user may {action}, and only on \
+             the machine of the leading master, but {who_the_caller_is}; use sudo on that \
+             machine, or start the masters with --credentials or --tls-ca"
         ))
     }
 }

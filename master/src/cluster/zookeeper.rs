@@ -102,7 +102,7 @@ async fn compete(
                 // election may be lost so quickly that the watch never shows this master as a candidate.
                 contender.raft(RaftView::Campaigning);
                 if let Err(error) = membership.campaign() {
-                    tracing::warn!(%error, "could not start an election");
+                    tracing::warn!(%error, "could not start a raft leader election");
                 }
             }
         }

@@ -91,7 +91,7 @@ fn launched(message: &MasterToAgent) {
         let principal = framework.as_ref().and_then(|info| info.principal.as_deref());
         let principal = principal.unwrap_or("-");
         let order = format!("LAUNCH task '{id}' on {agent}");
-        tracing::debug!(target: "mezzo::audit", principal, order, "request carried out");
+        tracing::debug!(target: "mezzo::audit", principal, request = order, "request carried out");
     };
     match &message.message {
         Some(Message::RunTask(run)) => note(&run.framework_info, &run.task_info),

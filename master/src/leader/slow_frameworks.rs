@@ -71,7 +71,10 @@ impl<L: Log> Leader<L> {
     pub(super) fn deliver_event(&mut self, stream: StreamId, mut event: Box<Event>) {
         let Some(events) = self.streams.get(&stream) else { return };
         let Some(encoded) = fit(&mut event) else {
-            tracing::warn!(stream = stream.0, "dropped an executor message larger than 4 MiB");
+            tracing::warn!(
+                stream = stream.0,
+                "dropped an executor message to a framework, because it exceeds the limit of 4 MiB"
+            );
             return;
         };
         if may_be_dropped(&event) && events.is_half_full() {

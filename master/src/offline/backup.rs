@@ -56,8 +56,8 @@ pub enum BackupFileError {
          the newer binary"
     )]
     Newer { path: PathBuf, found: u32 },
-    #[error("{path} is damaged: {what}; use another backup")]
-    Damaged { path: PathBuf, what: &'static str },
+    #[error("the backup {path} is damaged: {reason}; use another backup")]
+    Damaged { path: PathBuf, reason: &'static str },
 }
 
 /// First line of a backup file.
@@ -272,7 +272,7 @@ impl Reader<'_> {
         BackupFileError::Read { path: self.path.to_owned(), source }
     }
 
-    fn damaged(&self, what: &'static str) -> BackupFileError {
-        BackupFileError::Damaged { path: self.path.to_owned(), what }
+    fn damaged(&self, reason: &'static str) -> BackupFileError {
+        BackupFileError::Damaged { path: self.path.to_owned(), reason }
     }
 }

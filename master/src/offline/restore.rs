@@ -31,7 +31,8 @@ pub enum RestoreError {
     #[error("the backup has no cluster id; use another backup")]
     Nameless,
     #[error(
-        "{dir} is not empty ({found}); restore into an empty directory, or move the contents away"
+        "{dir} is not empty (it contains {found}); restore into an empty directory, or move the \
+         contents away"
     )]
     NotEmpty { dir: PathBuf, found: String },
     #[error("could not access {path} for the restore")]
@@ -182,7 +183,7 @@ mod tests {
         assert!(stored.term > header.term + 1000 && stored.node_id > 10, "{stored:?}");
 
         let refused = restore(&file, &new).expect_err("not twice").to_string();
-        assert!(refused.contains("is not empty (store)"), "{refused}");
+        assert!(refused.contains("is not empty (it contains store)"), "{refused}");
         let elsewhere = dir.path().join("elsewhere");
         for at in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();

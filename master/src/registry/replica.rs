@@ -52,7 +52,7 @@ pub(crate) enum ReplicaError {
     Removed,
     #[error(
         "this master had to step down as leader, but raft did not change the leadership in time; \
-         restarting"
+         restarting the master to give up the leadership"
     )]
     Stranded,
     #[error("the replicated log failed")]

@@ -62,10 +62,11 @@ pub enum RegistryError {
     #[error("could not write to the master's store")]
     Write(#[source] WriteError),
     #[error(
-        "the record of {what} is damaged; run `mezzo master repair` to see what can be recovered"
+        "the record of {record_name} in the master's store is damaged; run `mezzo master repair` \
+         to see what can be recovered"
     )]
     Damaged {
-        what: String,
+        record_name: String,
         #[source]
         source: prost::DecodeError,
     },
@@ -153,7 +154,7 @@ impl RegistryStore {
             for item in self.store.scan(family, b"") {
                 let (key, value) = item.map_err(RegistryError::Read)?;
                 keys::take(&mut registry, family, &key, &value).map_err(|source| {
-                    RegistryError::Damaged { what: keys::name(family, &key), source }
+                    RegistryError::Damaged { record_name: keys::name(family, &key), source }
                 })?;
             }
         }

@@ -138,7 +138,9 @@ class Subscription(unittest.TestCase):
         driver = self.driver()
         session = self.accept()
         session.answers.put((400, b"no such task"))
-        with self.assertRaisesRegex(CallRefused, "the agent refused UPDATE with 400: no such task"):
+        with self.assertRaisesRegex(
+            CallRefused, "the agent refused UPDATE with status 400: no such task"
+        ):
             driver.update(status("x"))
         self.assertEqual(driver.unacknowledged(), 0)
 

@@ -110,7 +110,7 @@ class Subscription(unittest.TestCase):
         driver = self.driver()
         session = self.accept()
         session.answers.put((400, b"task_id is empty"))
-        with self.assertRaisesRegex(CallRefused, "refused KILL with 400: task_id is empty"):
+        with self.assertRaisesRegex(CallRefused, "refused KILL with status 400: task_id is empty"):
             driver.kill(v1.TaskID(value=""))
         session.send(update("a"))
         self.assertEqual(self.scheduler.next(), ("update", "a"))
@@ -168,7 +168,7 @@ class Subscription(unittest.TestCase):
     def test_a_refused_subscription_ends_the_driver(self):
         self.master.refuse = (403, None)
         driver = self.driver()
-        with self.assertRaisesRegex(SubscriptionRefused, "with 403: not now"):
+        with self.assertRaisesRegex(SubscriptionRefused, "with status 403: not now"):
             driver.join(WAIT_S)
 
     def test_an_error_ends_the_driver(self):

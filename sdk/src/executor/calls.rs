@@ -61,8 +61,8 @@ impl ExecutorCalls {
         status.source = Some(v1::task_status::Source::Executor as i32);
         status.executor_id = Some(self.identity.executor_id.clone());
         if !self.ledger.updated(status.clone()) {
-            let problem = "fewer than 65536 unacknowledged updates; wait for the agent";
-            return Err(CallError::Invalid { call: "UPDATE", problem });
+            let requirement = "fewer than 65536 unacknowledged updates; wait for the agent";
+            return Err(CallError::Invalid { call: "UPDATE", requirement });
         }
         match self.call("UPDATE", self.identity.update(status)).await {
             // The update stays buffered, and is resent after the next reconnection.

@@ -35,13 +35,13 @@ pub struct Environment {
 #[non_exhaustive]
 pub enum EnvironmentError {
     /// A required variable is not set.
-    #[error("{name} is not set; an executor must be started by an agent")]
+    #[error("environment variable {name} is not set; an executor must be started by an agent")]
     Missing {
         /// Name of the environment variable.
         name: &'static str,
     },
     /// A variable has an invalid value.
-    #[error("{name} is {value:?}: {problem}")]
+    #[error("environment variable {name} is {value:?}: {problem}")]
     Invalid {
         /// Name of the environment variable.
         name: &'static str,
@@ -148,10 +148,13 @@ mod tests {
     #[test]
     fn error_names_missing_or_invalid_variable() {
         let error = read(&[], "MESOS_EXECUTOR_ID").expect_err("missing");
-        assert!(error.starts_with("MESOS_EXECUTOR_ID is not set"), "{error}");
+        assert!(error.starts_with("environment variable MESOS_EXECUTOR_ID is not set"), "{error}");
         let error = read(&[("MESOS_RECOVERY_TIMEOUT", "5")], "").expect_err("no unit");
-        assert!(error.starts_with("MESOS_RECOVERY_TIMEOUT is \"5\": ") && error.contains("unit"));
+        assert!(
+            error.starts_with("environment variable MESOS_RECOVERY_TIMEOUT is \"5\": ")
+                && error.contains("unit")
+        );
         let error = read(&[("MESOS_CHECKPOINT", "yes")], "").expect_err("no boolean");
-        assert_eq!(error, "MESOS_CHECKPOINT is \"yes\": must be 0 or 1");
+        assert_eq!(error, "environment variable MESOS_CHECKPOINT is \"yes\": must be 0 or 1");
     }
 }

@@ -15,7 +15,7 @@ use crate::http_api::Encoding;
 /// An error that ends a record stream.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordsError {
-    #[error("the stream broke: {0}")]
+    #[error("the connection failed while reading the event stream: {0}")]
     Broken(hyper::Error),
     #[error("{0}")]
     Unintelligible(String),

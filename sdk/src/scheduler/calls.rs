@@ -135,7 +135,7 @@ impl Calls {
             Some(call) => self.call(call).await,
             None => Err(CallError::Invalid {
                 call: "ACKNOWLEDGE",
-                problem: "a status with a uuid and an agent id",
+                requirement: "a status with a uuid and an agent id",
             }),
         }
     }
@@ -160,7 +160,7 @@ impl Calls {
             Some(call) => self.call(call).await,
             None => Err(CallError::Invalid {
                 call: "ACKNOWLEDGE_OPERATION_STATUS",
-                problem: "a status with a uuid and an operation id",
+                requirement: "a status with a uuid and an operation id",
             }),
         }
     }

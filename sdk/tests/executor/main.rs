@@ -146,7 +146,7 @@ async fn a_refused_update_is_an_error_and_is_not_repeated() {
                 session.answer(seq, 400, "no such task").await;
             });
         let refused = refused.expect_err("refused");
-        assert_eq!(refused.to_string(), "the agent refused UPDATE with 400: no such task");
+        assert_eq!(refused.to_string(), "the agent refused UPDATE with status 400: no such task");
         drop(session);
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
         let (_session, subscribe) = agent.accept_subscription().await;

@@ -189,7 +189,10 @@ async fn manual_acknowledgement_is_left_to_the_application() {
 
         let without_uuid = v1::TaskStatus { uuid: None, ..first };
         let error = calls.acknowledge(&without_uuid).await.expect_err("nothing to acknowledge");
-        assert_eq!(error.to_string(), "ACKNOWLEDGE needs a status with a uuid and an agent id");
+        assert_eq!(
+            error.to_string(),
+            "the call was not sent: ACKNOWLEDGE needs a status with a uuid and an agent id"
+        );
     }
 }
 
@@ -279,7 +282,7 @@ async fn retries_unavailable_master_until_refused() {
         let ended = events.next().await.expect_err("over");
         assert_eq!(
             ended.to_string(),
-            "the master refused to renew the subscription with 403: the framework has been removed"
+            "the master refused to renew the subscription with status 403: the framework has been removed"
         );
         assert_eq!(events.next().await, Err(ended), "later calls return the same error");
     }

@@ -420,7 +420,7 @@ fn refuse_to_all(accounting: &Accounting, ports: &[u16]) {
         tracing::warn!(
             ?ports,
             error,
-            "could not block tasks from binding the ports of local masters"
+            "could not block tasks from binding the ports of the masters on this machine"
         );
     }
 }

@@ -99,7 +99,8 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
     if let Err(error) = discard_orphans(&orphans, &settings.pins) {
         tracing::warn!(
             error = describe(error),
-            "could not detach the eBPF programs that a removed agent left behind"
+            "could not detach the eBPF programs left behind by another agent on this machine \
+             whose cgroup has been deleted"
         );
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;

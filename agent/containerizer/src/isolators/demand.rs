@@ -33,16 +33,18 @@ pub struct Demand {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DemandError {
-    #[error("limit '{name}' is {value}, but a limit must be a positive number or Infinity")]
+    #[error(
+        "the task's resource limit '{name}' is {value}, but must be a positive number or Infinity"
+    )]
     BadLimit { name: String, value: String },
-    #[error("'gpus' is {0}, but must be a whole number")]
+    #[error("the requested amount of the resource 'gpus' is {0}, but must be a whole number")]
     FractionOfGpu(Scalar),
     #[error(
-        "the task asks for {wanted} GPUs but was assigned {assigned}: this agent's other GPUs are \
-         in use; try again or use another agent"
+        "the task asks for {wanted} GPUs but was assigned {assigned}: this agent has too few \
+         free GPUs; try again or use another agent"
     )]
     TooFewGpus { wanted: usize, assigned: usize },
-    #[error("limit '{name}' is {value}, less than the {request} that the task asks for")]
+    #[error("resource limit '{name}' is {value}, less than the {request} that the task asks for")]
     BelowRequest { name: String, value: String, request: String },
 }
 

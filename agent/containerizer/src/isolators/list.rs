@@ -16,16 +16,16 @@ use crate::{Container, chain, retry};
 
 /// Failure of one step of one isolator.
 #[derive(Debug, thiserror::Error)]
-#[error("isolator '{isolator}' could not {verb} the container")]
+#[error("isolator '{isolator}' could not {action} the container")]
 pub struct IsolatorError {
     pub isolator: &'static str,
-    pub verb: &'static str,
+    pub action: &'static str,
     #[source]
     pub source: BoxError,
 }
 
-fn failed(isolator: &'static str, verb: &'static str) -> impl Fn(BoxError) -> IsolatorError {
-    move |source| IsolatorError { isolator, verb, source }
+fn failed(isolator: &'static str, action: &'static str) -> impl Fn(BoxError) -> IsolatorError {
+    move |source| IsolatorError { isolator, action, source }
 }
 
 /// The isolators of an agent, in the order in which they act. Cheap to clone. [`Isolator`] describes the methods.

@@ -37,7 +37,10 @@ fn a_demand_has_the_limits_of_its_task() {
         assert!(matches!(refused, DemandError::BadLimit { .. }), "{name}={value}: {refused}");
     }
     let refused = demand(0.5, 64.0, &[("mem", 63.0)]).expect_err("must be refused");
-    assert_eq!(refused.to_string(), "limit 'mem' is 63, less than the 64 that the task asks for");
+    assert_eq!(
+        refused.to_string(),
+        "resource limit 'mem' is 63, less than the 64 that the task asks for"
+    );
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn rejects_fractional_or_missing_gpus() {
     assert_eq!(with(2.0, &["a", "b"]), Ok(2));
     let refused = with(2.0, &[]).expect_err("too few");
     assert!(
-        refused.starts_with("the task asks for 2 GPUs but was assigned 0: this agent's other"),
+        refused.starts_with("the task asks for 2 GPUs but was assigned 0: this agent has too few"),
         "{refused}"
     );
 }

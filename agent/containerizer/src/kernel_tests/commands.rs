@@ -77,7 +77,7 @@ async fn failed_launch_reports_reason() {
     let limit = with_task(spec("limit", "true"), |task| {
         task.limits.insert("mem".to_owned(), v1::value::Scalar { value: 16.0 });
     });
-    cases.push((limit, LaunchStage::Task, "limit 'mem' is 16, less than the 32"));
+    cases.push((limit, LaunchStage::Task, "resource limit 'mem' is 16, less than the 32"));
     cases.push((spec("../up", "true"), LaunchStage::Sandbox, "cannot name a directory"));
     for (spec, expected, part) in cases {
         let id = spec.container_id.clone();

@@ -23,7 +23,7 @@ pub enum Refused {
     Missing,
     #[error("the path leads out of the sandbox")]
     Outside,
-    #[error("the path is {0}, and only regular files can be read")]
+    #[error("the path is {file_type}, and only regular files can be read", file_type = .0)]
     Kind(&'static str),
     #[error("the file is a hard link to a file of another user")]
     Foreign,

@@ -30,7 +30,7 @@ pub(crate) enum RemovalError {
         #[source]
         source: io::Error,
     },
-    #[error("the agent is stopping")]
+    #[error("the removal was interrupted because the agent is stopping")]
     Stopped,
 }
 

@@ -225,7 +225,7 @@ impl Frameworks {
             let bytes = entry.info_bytes + sizes.iter().sum::<usize>();
             if counted != bytes {
                 return Err(Violation::Memory {
-                    what: "tasks and executors",
+                    item_kind: "tasks and executors",
                     framework,
                     counted,
                     bytes,

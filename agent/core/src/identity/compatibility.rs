@@ -13,21 +13,21 @@ use crate::config::ReconfigurationPolicy;
 pub enum RecoverError {
     #[error(
         "the agent's {field} changed from '{was}' to '{is}' since it joined the cluster; restore the old \
-         value, {or}remove the work directory to join as a new agent (its tasks are lost then)"
+         value, {other_fix}or remove the work directory to join as a new agent (its tasks are lost then)"
     )]
     Incompatible {
         /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named resource or attribute.
         field: String,
         was: String,
         is: String,
-        /// The words before the last suggested fix in the error message. Normally just "or ". If there is a further way
-        /// to fix the error, the text describes it and ends with ", or ".
-        or: &'static str,
+        /// A further way to fix the error, ending with ", ". Empty if there is no further way.
+        other_fix: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
         "the checkpointed reservation or volume {kept} needs {wanted}, which is missing from the \
-         resources configured now (left after the other reservations and volumes: {left}). \
+         resources configured now (after applying the preceding checkpointed reservations and \
+         volumes, they are {left}). \
          Restore the old --resources, and destroy the volume or release the reservation before \
          you reduce them. Or remove the work directory to join as a new agent, which loses all \
          tasks and volumes"
@@ -75,13 +75,13 @@ pub(crate) fn check(
     match policy {
         ReconfigurationPolicy::Additive => additive,
         ReconfigurationPolicy::Equal => {
-            let or = match additive {
-                Ok(()) => "allow additions with --reconfiguration-policy=additive, or ",
-                Err(_) => OR_ELSE,
+            let other_fix = match additive {
+                Ok(()) => "allow additions with --reconfiguration-policy=additive, ",
+                Err(_) => "",
             };
             check_equal(was, is).map_err(|error| match error {
                 RecoverError::Incompatible { field, was, is, .. } => {
-                    RecoverError::Incompatible { field, was, is, or }
+                    RecoverError::Incompatible { field, was, is, other_fix }
                 }
                 other => other,
             })
@@ -89,10 +89,8 @@ pub(crate) fn check(
     }
 }
 
-const OR_ELSE: &str = "or ";
-
 fn differs(field: impl Into<String>, was: String, is: String) -> RecoverError {
-    RecoverError::Incompatible { field: field.into(), was, is, or: OR_ELSE }
+    RecoverError::Incompatible { field: field.into(), was, is, other_fix: "" }
 }
 
 /// Checks the hostname and the port, which no policy allows to change.

@@ -281,7 +281,7 @@ impl Updates {
             let counted = self.memory.of(id);
             if counted != bytes {
                 return Err(Violation::Memory {
-                    what: "updates",
+                    item_kind: "updates",
                     framework: id.to_string(),
                     counted,
                     bytes,

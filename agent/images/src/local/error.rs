@@ -24,8 +24,8 @@ pub enum LocalError {
     #[error("{path} contains no image {wanted:?}; choose one of [{available}]")]
     NoSuchImage { path: PathBuf, wanted: String, available: String },
 
-    #[error("{path} is not a valid image: {name} {problem}; export the image again")]
-    Invalid { path: PathBuf, name: String, problem: &'static str },
+    #[error("{path} is not a valid image: its file {name} {what_is_wrong}; export the image again")]
+    Invalid { path: PathBuf, name: String, what_is_wrong: &'static str },
 
     #[error("{path} is not an uncompressed tar archive")]
     Archive {

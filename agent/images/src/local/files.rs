@@ -97,9 +97,9 @@ impl LocalFiles {
         Ok(LocalFile { file, range: 0..metadata.len() })
     }
 
-    pub(crate) fn invalid(&self, name: &Path, problem: &'static str) -> LocalError {
+    pub(crate) fn invalid(&self, name: &Path, what_is_wrong: &'static str) -> LocalError {
         let name = quote([name.to_string_lossy()]);
-        LocalError::Invalid { path: self.path.clone(), name, problem }
+        LocalError::Invalid { path: self.path.clone(), name, what_is_wrong }
     }
 }
 

@@ -80,7 +80,7 @@ async fn find_in_agent_file(
     host: &str,
     repository: &str,
 ) -> Result<Option<Credentials>, CredentialsError> {
-    let failed = |problem| CredentialsError::Agent { path: path.to_owned(), problem };
+    let failed = |what_is_wrong| CredentialsError::Agent { path: path.to_owned(), what_is_wrong };
     let bytes = match tokio::fs::read(path).await {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         bytes => bytes.map_err(|error| failed(format!("cannot be read: {error}")))?,

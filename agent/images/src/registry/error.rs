@@ -15,7 +15,7 @@ const REASON_CHARS_MAX: usize = 200;
 
 /// A registry request that failed on all mirrors and after all retries. Holds the last failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("registry {host} {fault}")]
+#[error("could not pull from image registry {host}: {fault}")]
 pub struct RegistryError {
     /// The host of the registry or mirror.
     pub host: String,
@@ -26,63 +26,72 @@ pub struct RegistryError {
 /// The reason why a request to a registry failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryFault {
-    #[error("could not be reached: {0}; check the address and the network")]
+    #[error("the registry could not be reached: {0}; check the address and the network")]
     Network(String),
 
-    #[error("sent no data for {0:?}; check the registry and the network")]
+    #[error("the registry sent no data for {0:?}; check the registry and the network")]
     Stalled(Duration),
 
-    #[error("failed the TLS handshake: {0}; add its CA certificate to the agent's hosts.toml")]
+    #[error(
+        "the registry failed the TLS handshake: {0}; add its CA certificate to the agent's hosts.toml"
+    )]
     Tls(String),
 
-    #[error("does not use TLS; allow plain HTTP for it in the agent's hosts.toml")]
+    #[error("the registry does not use TLS; allow plain HTTP for it in the agent's hosts.toml")]
     PlainHttp,
 
-    #[error("has no {path} (HTTP 404); check the name and the tag of the image")]
+    #[error("the registry has no {path} (HTTP 404); check the name and the tag of the image")]
     NotFound { path: String },
 
     #[error(
-        "denied access without credentials; check the name of the image, or provide credentials"
+        "the registry denied access without credentials; check the name of the image, or provide credentials"
     )]
     LoginRequired,
 
     #[error(
-        "denied access with the given credentials; check the credentials and the name of the image"
+        "the registry denied access with the given credentials; check the credentials and the name of the image"
     )]
     Denied,
 
     #[error(
-        "uses the token service {service} in another domain, so the agent did not send it the \
+        "the registry uses the token service {service} in another domain, so the agent did not send it the \
          credentials; if you trust that service, list it under token_services in the agent's \
          hosts.toml"
     )]
     ForeignTokenService { service: String },
 
     #[error(
-        "uses the token service {service}, which is in another domain and does not use TLS; if you \
+        "the registry uses the token service {service}, which is in another domain and does not use TLS; if you \
          trust that service, list it under token_services in the agent's hosts.toml"
     )]
     PlainTokenService { service: String },
 
     #[error(
-        "has no host that may serve this request; add 'pull' and 'resolve' to the capabilities of a host in \
+        "the registry has no configured host that may serve this request; add 'pull' and \
+         'resolve' to the capabilities of a host in \
          the agent's hosts.toml"
     )]
     NoCapableHost,
 
-    #[error("requires a login, but {0}")]
+    #[error("the registry requires a login, but the credentials could not be read: {0}")]
     Credentials(CredentialsError),
 
-    #[error("answered with HTTP status {0}; see the registry's log, or try again later")]
+    #[error(
+        "the registry answered with HTTP status {0}; see the registry's log, or try again later"
+    )]
     Status(u16),
 
-    #[error("sent content for {path} that does not match its digest or size; push the image again")]
+    #[error(
+        "the registry sent content for {path} that does not match its digest or size; push the image again"
+    )]
     WrongContent { path: String },
 
-    #[error("could not resume the download of {path}; try again")]
+    #[error("the registry could not resume the download of {path}; try again")]
     NotResumed { path: String },
 
-    #[error("could not be used: {0}; check that the address belongs to an image registry")]
+    #[error(
+        "the registry could not be used: {0}; check that the address belongs to an image registry"
+    )]
     Protocol(&'static str),
 }
 
@@ -134,11 +143,13 @@ pub enum CredentialsError {
     #[error("the task's secret is not a valid Docker configuration; create it with `docker login`")]
     Task,
 
-    #[error("the agent's Docker configuration {path} {problem}; correct that file")]
-    Agent { path: PathBuf, problem: String },
+    #[error("the agent's Docker configuration {path} {what_is_wrong}; correct that file")]
+    Agent { path: PathBuf, what_is_wrong: String },
 
-    #[error("the credential helper {program} {problem}; check its installation on the agent")]
-    Helper { program: String, problem: String },
+    #[error(
+        "the credential helper {program} {what_went_wrong}; check its installation on the agent"
+    )]
+    Helper { program: String, what_went_wrong: String },
 }
 
 /// Settings of a registry host that cannot be used.

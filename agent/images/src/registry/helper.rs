@@ -38,7 +38,8 @@ struct Output {
 /// Asks `docker-credential-NAME` from the agent's `PATH` for the credentials of `host`.
 pub(super) async fn run(name: &str, host: &str) -> Result<Option<Credentials>, CredentialsError> {
     let program = format!("docker-credential-{name}");
-    let failed = |problem| CredentialsError::Helper { program: program.clone(), problem };
+    let failed =
+        |what_went_wrong| CredentialsError::Helper { program: program.clone(), what_went_wrong };
     let key = if host == DOCKER_HUB { DOCKER_HUB_KEY } else { host };
     let (status, output) = timeout(TIMEOUT, execute(&program, key))
         .await

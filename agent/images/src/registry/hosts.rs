@@ -197,7 +197,9 @@ impl Section {
         for (name, values) in &self.header {
             for value in values.items() {
                 let (Ok(parsed), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) else {
-                    return Err(format!("header {name:?} is invalid"));
+                    return Err(format!(
+                        "the name or a value of the HTTP header {name:?} is invalid"
+                    ));
                 };
                 headers.append(parsed, value);
             }

@@ -196,7 +196,7 @@ impl Inner {
             #[cfg(feature = "zookeeper")]
             Locator::ZooKeeper(url) => self.announced(url).await,
             #[cfg(not(feature = "zookeeper"))]
-            Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { what: "ZooKeeper" }),
+            Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { feature: "ZooKeeper" }),
             // The caller has already replaced a `file://` locator with the file's content. Another `file://` locator
             // here means that the file points to a second file.
             Locator::File(path) => Err(DetectError::FileOfFile { path: path.clone() }),
@@ -218,7 +218,7 @@ impl Inner {
 
     #[cfg(not(feature = "dns"))]
     async fn look_up(&self, _name: &str) -> Result<Vec<Address>, DetectError> {
-        Err(DetectError::NotBuilt { what: "support for DNS SRV records" })
+        Err(DetectError::NotBuilt { feature: "support for DNS SRV records" })
     }
 
     #[cfg(feature = "zookeeper")]

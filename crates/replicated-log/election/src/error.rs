@@ -38,14 +38,14 @@ pub enum DetectError {
     ZooKeeper { servers: String, problem: String },
     #[error(
         "no master has announced itself in ZooKeeper at {url}; check that the masters run with \
-         this --zk"
+         this URL as --zk"
     )]
     NobodyAnnounced { url: String },
     /// The required Cargo feature is disabled.
     #[error(
-        "this program was built without {what}; list the masters as host:port,host:port instead"
+        "this program was built without {feature}; list the masters as host:port,host:port instead"
     )]
-    NotBuilt { what: &'static str },
+    NotBuilt { feature: &'static str },
 }
 
 impl DetectError {

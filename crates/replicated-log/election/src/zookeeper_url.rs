@@ -40,8 +40,8 @@ pub struct BadZooKeeperUrl(pub &'static str);
 #[derive(Debug, thiserror::Error)]
 pub enum ZooKeeperFlagError {
     #[error(
-        "must be zk://[user:password@]host:port,host:port,…/path, or file:///path of a file that \
-         contains such a URL"
+        "the ZooKeeper URL must be zk://[user:password@]host:port,host:port,…/path, or \
+         file:///path of a file that contains such a URL"
     )]
     Url(#[source] BadZooKeeperUrl),
     #[error("cannot read the ZooKeeper URL (zk://…/path) from {}", .path.display())]

@@ -94,7 +94,7 @@ impl Node {
             return Ok(());
         }
         let undecodable = |error: prost_raft::DecodeError| LogError::Raft {
-            what: format!("entry {} is not a valid membership change: {error}", entry.index),
+            reason: format!("entry {} is not a valid membership change: {error}", entry.index),
         };
         let applied = if entry.entry_type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.as_slice()).map_err(undecodable)?;

@@ -19,8 +19,8 @@ impl Node {
         message: &[u8],
         emit: Emit<'_>,
     ) -> Result<(), MessageError> {
-        if let Some(what) = envelope::fault_of(message) {
-            return Err(MessageError::Oversized { sender, what });
+        if let Some(reason) = envelope::fault_of(message) {
+            return Err(MessageError::Oversized { sender, reason });
         }
         let message = Message::decode(message).map_err(MessageError::Undecodable)?;
         let node_id = self.config.node_id;
@@ -31,7 +31,7 @@ impl Node {
         if let Some(sender) = sender.filter(|sender| *sender != from) {
             return Err(MessageError::Misattributed { from, sender });
         }
-        let unexpected = |what| MessageError::Unexpected { kind: message.msg_type, from, what };
+        let unexpected = |reason| MessageError::Unexpected { kind: message.msg_type, from, reason };
         // Reject term 0, because raft would treat the message as a local request from this node and skip its term
         // checks. Local requests (proposals, reads and leadership transfers) must never come from the network.
         if message.term == 0 {
@@ -64,8 +64,8 @@ impl Node {
             ) => {}
             _ => return Err(unexpected("this message type is not accepted from the network")),
         }
-        if let Some(what) = fault_of(&message, &self.raw.raft) {
-            return Err(MessageError::Unsound { from, what });
+        if let Some(reason) = fault_of(&message, &self.raw.raft) {
+            return Err(MessageError::Unsound { from, reason });
         }
         if deliberate_bug!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32
         {

@@ -61,7 +61,7 @@ impl Node {
         );
         let metadata = ready.snapshot().metadata.clone().unwrap_or_default();
         let state = self.arrived.take().ok_or_else(|| LogError::Raft {
-            what: format!(
+            reason: format!(
                 "raft requested the installation of a snapshot at entry {}, but the snapshot's \
                  data was not received",
                 metadata.index

@@ -97,23 +97,23 @@ fn all_disk_fields_round_trip() {
 fn each_rule_has_its_error_message() {
     let dynamic = r#""reservations":[{"type":"DYNAMIC","role":"web"}]"#;
     let cases = [
-        (scalar("", "1", ""), "it has no name"),
+        (scalar("", "1", ""), "the resource has no name"),
         (
             r#"{"name":"x","type":"TEXT"}"#.into(),
-            "its type is TEXT; a resource's type must be SCALAR, RANGES or SET",
+            "the resource's type is TEXT; a resource's type must be SCALAR, RANGES or SET",
         ),
-        (r#"{"name":"x","type":"SCALAR"}"#.into(), "its type is SCALAR but it has no `scalar`"),
+        (r#"{"name":"x","type":"SCALAR"}"#.into(), "the resource's type is SCALAR but it has no `scalar`"),
         (
             r#"{"name":"x","type":"SET","scalar":{"value":1},"set":{"item":["a"]}}"#.into(),
-            "its type is SET but it also has `scalar`; set only the value field that matches the \
+            "the resource's type is SET but it also has `scalar`; set only the value field that matches the \
              type",
         ),
-        (scalar("cpus", "-0.5", ""), "its amount is -0.5; amounts must not be negative"),
-        (scalar("cpus", "-0.0001", ""), "its amount is -0.0001; amounts must not be negative"),
-        (scalar("cpus", "0.0004", ""), "its amount 0.0004 rounds to 0; the smallest amount is 0.001"),
-        (scalar("cpus", "\"Infinity\"", ""), "its amount inf is not a finite number"),
-        (scalar("mem", "1e13", ""), "its amount 10000000000000 exceeds the maximum of 10^12"),
-        (scalar("gpus", "1.5", ""), "its amount is 1.5; GPUs must be whole numbers"),
+        (scalar("cpus", "-0.5", ""), "the resource's amount is -0.5; amounts must not be negative"),
+        (scalar("cpus", "-0.0001", ""), "the resource's amount is -0.0001; amounts must not be negative"),
+        (scalar("cpus", "0.0004", ""), "the resource's amount 0.0004 rounds to 0; the smallest amount is 0.001"),
+        (scalar("cpus", "\"Infinity\"", ""), "the resource's amount inf is invalid: the value is not a finite number"),
+        (scalar("mem", "1e13", ""), "the resource's amount 10000000000000 is invalid: the value exceeds the maximum of 10^12"),
+        (scalar("gpus", "1.5", ""), "the resource's amount is 1.5; GPUs must be whole numbers"),
         (
             r#"{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":2,"end":1}]}}"#.into(),
             "the range 2-1 ends before it begins",
@@ -139,7 +139,7 @@ fn each_rule_has_its_error_message() {
         ),
         (
             scalar("cpus", "1", r#","role":"a","reservations":[{"type":"STATIC","role":"b"}]"#),
-            "its deprecated field `role` or `reservation` contradicts its field `reservations`; \
+            "the resource's deprecated field `role` or `reservation` contradicts its field `reservations`; \
              set only `reservations`",
         ),
         (
@@ -157,15 +157,15 @@ fn each_rule_has_its_error_message() {
         ),
         (
             scalar("mem", "1", r#","disk":{}"#),
-            "it sets the field `disk`, which is allowed only for the resource named `disk`",
+            "the resource sets the field `disk`, which is allowed only for the resource named `disk`",
         ),
         (
             scalar("disk", "1", r#","disk":{"source":{"type":"UNKNOWN"}}"#),
-            "its `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW",
+            "the resource's `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW",
         ),
         (
             scalar("disk", "1", r#","disk":{"source":{"type":"RAW","mount":{"root":"/x"}}}"#),
-            "its `disk.source.mount` does not match its `disk.source.type`",
+            "the resource's `disk.source.mount` does not match its `disk.source.type`",
         ),
         (
             scalar("disk", "1", r#","disk":{"persistence":{"id":"v"}}"#),
@@ -173,7 +173,7 @@ fn each_rule_has_its_error_message() {
         ),
         (
             scalar("disk", "1", r#","role":"a","disk":{"persistence":{"id":"../v"}}"#),
-            "its `disk.persistence.id` `../v` has the character '/' at position 3; slashes, backslashes and control characters are not allowed",
+            "the resource's `disk.persistence.id` is invalid: `../v` has the character '/' at position 3; slashes, backslashes and control characters are not allowed",
         ),
         (
             scalar("cpus", "1", &format!(r#","revocable":{{}},{dynamic}"#)),
@@ -196,6 +196,6 @@ fn an_error_names_the_resource() {
     let bad = message(&scalar("mem", "-1", ""));
     assert_eq!(
         Resources::from_proto(&[good, bad]).unwrap_err().to_string(),
-        "resource 2 (`mem`): its amount is -1; amounts must not be negative"
+        "resource 2 (`mem`): the resource's amount is -1; amounts must not be negative"
     );
 }

@@ -9,9 +9,9 @@ use crate::scalar::Scalar;
 pub enum OperationFault {
     #[error("the operation's type is missing or unknown")]
     NoType,
-    #[error("its type is {0}, which is not a resource operation")]
+    #[error("the operation's type is {0}, which is not a resource operation")]
     NoResources(&'static str),
-    #[error("its type is {kind} but it has no '{field}'")]
+    #[error("the operation's type is {kind} but it has no '{field}'")]
     NoBody { kind: &'static str, field: &'static str },
     #[error("'{field}' is invalid: {error}")]
     Resource { field: &'static str, error: ResourceError },
@@ -41,9 +41,9 @@ pub enum OperationFault {
     MixedReservations { field: &'static str, first: String, other: String },
     #[error(
         "'reserve.source' and 'reserve.resources' may differ only in their reservations, but \
-         {source_text} does not match {target}"
+         {source_resources} does not match {target_resources}"
     )]
-    DifferentAmounts { source_text: String, target: String },
+    DifferentAmounts { source_resources: String, target_resources: String },
     #[error(
         "'reserve.source' and 'reserve.resources' differ in their static reservation: only the \
          agent's --resources can add or remove a static reservation"
@@ -114,7 +114,7 @@ pub enum OperationFault {
 pub enum ConversionError {
     /// Some of the `wanted` resources are not available. `left` lists the available resources that match a wanted
     /// resource in all but amount.
-    #[error("it needs {wanted}, but only {left} is available")]
+    #[error("the operation needs {wanted}, but only {left} is available")]
     Missing { wanted: Resources, left: Resources },
     #[error(
         "{volume} is in use elsewhere: a shared volume can be destroyed only when no task or other offer holds it"

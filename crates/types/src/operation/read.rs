@@ -76,8 +76,8 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
     };
     if plain(&source) != plain(&resources) {
         return Err(Fault::DifferentAmounts {
-            source_text: plain(&source).to_string(),
-            target: plain(&resources).to_string(),
+            source_resources: plain(&source).to_string(),
+            target_resources: plain(&resources).to_string(),
         });
     }
     Ok(ResourceOperation::Reserve { source, resources })

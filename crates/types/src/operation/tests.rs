@@ -92,7 +92,7 @@ fn rejects_conversion_of_missing_resources() {
         resources: reserved("cpus:3", "web"),
     };
     let error = parse("cpus:2").convert(&reserve.conversions()).unwrap_err();
-    assert_eq!(error.to_string(), "it needs cpus:3, but only cpus:2 is available");
+    assert_eq!(error.to_string(), "the operation needs cpus:3, but only cpus:2 is available");
 }
 
 #[test]
@@ -100,7 +100,10 @@ fn errors_hide_reservations_of_other_roles() {
     let agent = parse("cpus:2;disk:9") + reserved("disk:50", "payroll") + reserved("disk:1", "web");
     let unreserve = ResourceOperation::Unreserve { resources: reserved("disk:7", "web") };
     let error = agent.convert(&unreserve.conversions()).unwrap_err().to_string();
-    assert_eq!(error, "it needs disk(dynamic web):7, but only disk(dynamic web):1 is available");
+    assert_eq!(
+        error,
+        "the operation needs disk(dynamic web):7, but only disk(dynamic web):1 is available"
+    );
 }
 
 #[test]
@@ -191,11 +194,11 @@ fn each_rule_has_its_error_message() {
         ("{}".to_owned(), "the operation's type is missing or unknown".to_owned()),
         (
             r#"{"type": "LAUNCH", "launch": {}}"#.to_owned(),
-            "its type is LAUNCH, which is not a resource operation".to_owned(),
+            "the operation's type is LAUNCH, which is not a resource operation".to_owned(),
         ),
         (
             r#"{"type": "RESERVE"}"#.to_owned(),
-            "its type is RESERVE but it has no 'reserve'".to_owned(),
+            "the operation's type is RESERVE but it has no 'reserve'".to_owned(),
         ),
         (
             r#"{"type": "RESERVE", "reserve": {}}"#.to_owned(),

@@ -106,7 +106,7 @@ impl Master {
             };
             let Some(next) = offers.iter().position(helps) else {
                 return Err(format!(
-                    "{error}; this call cannot take resources that are in use by tasks or \
+                    "{error}; an operator's call cannot change resources that are in use by tasks or \
                      executors: stop those tasks and executors, or request less"
                 ));
             };

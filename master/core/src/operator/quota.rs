@@ -60,8 +60,8 @@ impl Quotas {
         for (((unit, most), before), after) in limits.into_iter().zip(before).zip(after) {
             if after > most.max(before) {
                 return Err(format!(
-                    "all quotas together would have {after} {unit}, but the limit is {most}: \
-                     remove unused quotas"
+                    "after this update all quotas together would have {after} {unit}, but the \
+                     limit is {most}: remove unused quotas"
                 ));
             }
         }
@@ -213,8 +213,8 @@ impl Master {
         for (name, amount) in guaranteed.iter() {
             if amount > capacity.get(name) {
                 return Err(format!(
-                    "the guarantees of all roles add up to {name}:{amount}, but the cluster has \
-                     {name}:{}",
+                    "the quota guarantees of all roles add up to {name}:{amount}, but the cluster \
+                     has only {name}:{}",
                     capacity.get(name)
                 ));
             }

@@ -20,12 +20,14 @@ pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
 /// Checks how many resources a task or an executor asks for.
-fn resources(asking: &str, id: &str, resources: &[v1::Resource]) -> Result<(), String> {
+fn resources(task_or_executor: &str, id: &str, resources: &[v1::Resource]) -> Result<(), String> {
     let count = resources.len();
     if count <= RESOURCES_MAX {
         return Ok(());
     }
-    Err(format!("{asking} '{id}' names {count} resources: it may name at most {RESOURCES_MAX}"))
+    Err(format!(
+        "{task_or_executor} '{id}' names {count} resources: it may name at most {RESOURCES_MAX}"
+    ))
 }
 
 /// Checks the size of a task. `bytes` is its encoded length as sent to the agent, including unknown fields.

@@ -188,7 +188,7 @@ fn invalid_tasks_get_state_reason_and_message() {
     );
     invalid(
         |t| t.health_check = Some(v1::HealthCheck::default()),
-        "task 't' has health_check without 'type': it must be COMMAND, HTTP or TCP",
+        "task 't' is invalid: health_check has no 'type': it must be COMMAND, HTTP or TCP",
     );
     invalid(
         |t| {

@@ -315,13 +315,13 @@ fn invalid_operations_with_id_get_specific_errors() {
         operation
     };
     let cases = [
-        (reserve("cpus:5"), "it needs cpus:5, but only cpus:4 is available"),
+        (reserve("cpus:5"), "the operation needs cpus:5, but only cpus:4 is available"),
         (for_role("r".repeat(2000)), "role of 2000 bytes is too long"),
         (
             for_role("ops".to_owned()),
             "is to be reserved for role 'ops' but was offered to role 'web'",
         ),
-        (unreserve("cpus:1"), "it needs cpus(dynamic web):1"),
+        (unreserve("cpus:1"), "the operation needs cpus(dynamic web):1"),
         (destroy(volume("v", 10)), "the agent has no persistent volume"),
         (of(v1::offer::operation::Type::CreateDisk), "needs a resource provider"),
         (of(v1::offer::operation::Type::DestroyDisk), "needs a resource provider"),

@@ -28,7 +28,7 @@ fn health(check: &v1::HealthCheck) -> Result<(), String> {
             if let Some(scheme) = http.scheme.as_deref().filter(|s| !matches!(*s, "http" | "https"))
             {
                 return Err(format!(
-                    "{field}.http.scheme '{scheme}', but it must be 'http' or 'https'"
+                    "{field}.http.scheme is '{scheme}', but it must be 'http' or 'https'"
                 ));
             }
             path(&format!("{field}.http.path"), http.path.as_deref())?;
@@ -84,32 +84,32 @@ fn check(check: &v1::CheckInfo) -> Result<(), String> {
 
 fn kind<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, String> {
     let Some(number) = number else {
-        return Err(format!("{field} without 'type': it must be COMMAND, HTTP or TCP"));
+        return Err(format!("{field} has no 'type': it must be COMMAND, HTTP or TCP"));
     };
     T::try_from(number).map_err(|_| {
-        format!("{field}.type {number}, which does not exist: it must be COMMAND, HTTP or TCP")
+        format!("{field}.type is {number}, which does not exist: it must be COMMAND, HTTP or TCP")
     })
 }
 
 fn unknown(field: &str) -> String {
-    format!("{field}.type UNKNOWN: it must be COMMAND, HTTP or TCP")
+    format!("{field}.type is UNKNOWN: it must be COMMAND, HTTP or TCP")
 }
 
 fn missing(field: &str, kind: &str, body: &str) -> String {
-    format!("{field}.type {kind} without '{field}.{body}', which that type requires")
+    format!("{field}.type is {kind} without '{field}.{body}', which that type requires")
 }
 
 fn port(field: &str, port: u32) -> Result<(), String> {
     if (1..=u32::from(u16::MAX)).contains(&port) {
         return Ok(());
     }
-    Err(format!("{field} {port}, but it must be between 1 and {}", u16::MAX))
+    Err(format!("{field} is {port}, but it must be between 1 and {}", u16::MAX))
 }
 
 fn path(field: &str, path: Option<&str>) -> Result<(), String> {
     match path {
         Some(path) if !path.starts_with('/') => {
-            Err(format!("{field} '{path}', but it must start with '/'"))
+            Err(format!("{field} is '{path}', but it must start with '/'"))
         }
         _ => Ok(()),
     }
@@ -117,46 +117,49 @@ fn path(field: &str, path: Option<&str>) -> Result<(), String> {
 
 fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
     match value {
-        Some(value) if !value.is_finite() || value < 0.0 => {
-            Err(format!("{field}.{name} {value}, but it must be a non-negative number of seconds"))
-        }
+        Some(value) if !value.is_finite() || value < 0.0 => Err(format!(
+            "{field}.{name} is {value}, but it must be a non-negative number of seconds"
+        )),
         _ => Ok(()),
     }
 }
 
 fn command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
     if command.value.as_deref().is_none_or(str::is_empty) {
-        let what = match command.shell() {
+        let expected = match command.shell() {
             true => "the shell command to run",
             false => "the path of the program",
         };
-        return Err(format!("{field} without 'value': set it to {what}"));
+        return Err(format!("{field} has no 'value': set it to {expected}"));
     }
     let texts = command.value.iter().chain(&command.arguments);
     if texts.into_iter().any(|text| text.contains('\0')) {
-        return Err(format!("{field} with a zero byte, which is not allowed in a command line"));
+        return Err(format!(
+            "{field} contains a zero byte, which is not allowed in a command line"
+        ));
     }
     let Some(environment) = &command.environment else { return Ok(()) };
-    let of = format!("{field}.environment, whose");
-    super::environment::check(&of, environment)?;
+    let environment_field = format!("{field}.environment");
+    super::environment::check(&environment_field, environment)?;
     // Also reject variables that the agent could not set.
     for variable in &environment.variables {
         let name = &variable.name;
         if name.is_empty() || name.contains(['=', '\0']) {
             return Err(format!(
-                "{of} variable '{name}' has an invalid name: it must not be empty or contain '=' or a zero byte"
+                "{environment_field} variable '{name}' has an invalid name: it must not be empty or \
+                 contain '=' or a zero byte"
             ));
         }
         if variable.r#type() == VariableType::Secret {
             return Err(format!(
-                "{of} variable '{name}' has type SECRET, which this version of Mezzo does not \
-                 support in checks: use type VALUE"
+                "{environment_field} variable '{name}' has type SECRET, which this version of Mezzo \
+                 does not support in checks: use type VALUE"
             ));
         }
         if variable.value.as_ref().is_some_and(|value| value.contains('\0')) {
             return Err(format!(
-                "{of} variable '{name}' has a value with a zero byte, which is not allowed in an \
-                 environment variable"
+                "{environment_field} variable '{name}' has a value with a zero byte, which is not \
+                 allowed in an environment variable"
             ));
         }
     }
@@ -221,12 +224,12 @@ mod tests {
         let must = "it must be COMMAND, HTTP or TCP";
         assert_eq!(
             refused(Tcp, |c| c.r#type = None),
-            format!("health_check without 'type': {must}")
+            format!("health_check has no 'type': {must}")
         );
         let unknown = refused(Tcp, |c| c.r#type = Some(Unknown as i32));
-        assert_eq!(unknown, format!("health_check.type UNKNOWN: {must}"));
+        assert_eq!(unknown, format!("health_check.type is UNKNOWN: {must}"));
         let never = refused(Tcp, |c| c.r#type = Some(77));
-        assert_eq!(never, format!("health_check.type 77, which does not exist: {must}"));
+        assert_eq!(never, format!("health_check.type is 77, which does not exist: {must}"));
         for (said, body) in [
             (refused(Command, |c| c.command = None), "COMMAND without 'health_check.command'"),
             (refused(Http, |c| c.http = None), "HTTP without 'health_check.http'"),
@@ -238,7 +241,7 @@ mod tests {
             assert!(said.contains(body), "{said}");
         }
         let said = refused_check(check_info::Type::Tcp, |c| c.r#type = None);
-        assert_eq!(said, format!("check without 'type': {must}"));
+        assert_eq!(said, format!("check has no 'type': {must}"));
     }
 
     #[test]
@@ -249,19 +252,19 @@ mod tests {
         }
         assert_eq!(
             http(|h| h.scheme = Some("ftp".into())),
-            "health_check.http.scheme 'ftp', but it must be 'http' or 'https'"
+            "health_check.http.scheme is 'ftp', but it must be 'http' or 'https'"
         );
         assert_eq!(
             http(|h| h.path = Some("health".into())),
-            "health_check.http.path 'health', but it must start with '/'"
+            "health_check.http.path is 'health', but it must start with '/'"
         );
         let said = http(|h| h.port = 65_536);
-        assert_eq!(said, "health_check.http.port 65536, but it must be between 1 and 65535");
-        assert!(http(|h| h.port = 0).contains("port 0"));
+        assert_eq!(said, "health_check.http.port is 65536, but it must be between 1 and 65535");
+        assert!(http(|h| h.port = 0).contains("port is 0"));
         let said = refused_check(check_info::Type::Http, |c| {
             c.http = Some(check_info::Http { port: 80, path: Some("x".into()) });
         });
-        assert_eq!(said, "check.http.path 'x', but it must start with '/'");
+        assert_eq!(said, "check.http.path is 'x', but it must start with '/'");
         for scheme in ["http", "https"] {
             let mut check = health_of(health_check::Type::Http);
             check.http.as_mut().expect("http").scheme = Some(scheme.into());
@@ -274,15 +277,15 @@ mod tests {
         use health_check::Type::Tcp;
         assert_eq!(
             refused(Tcp, |c| c.delay_seconds = Some(-1.0)),
-            "health_check.delay_seconds -1, but it must be a non-negative number of seconds"
+            "health_check.delay_seconds is -1, but it must be a non-negative number of seconds"
         );
         for (said, name) in [
-            (refused(Tcp, |c| c.grace_period_seconds = Some(-0.5)), "grace_period_seconds -0.5"),
-            (refused(Tcp, |c| c.interval_seconds = Some(f64::NAN)), "interval_seconds NaN"),
-            (refused(Tcp, |c| c.timeout_seconds = Some(f64::INFINITY)), "timeout_seconds inf"),
+            (refused(Tcp, |c| c.grace_period_seconds = Some(-0.5)), "grace_period_seconds is -0.5"),
+            (refused(Tcp, |c| c.interval_seconds = Some(f64::NAN)), "interval_seconds is NaN"),
+            (refused(Tcp, |c| c.timeout_seconds = Some(f64::INFINITY)), "timeout_seconds is inf"),
             (
                 refused_check(check_info::Type::Tcp, |c| c.timeout_seconds = Some(-2.0)),
-                "check.timeout_seconds -2",
+                "check.timeout_seconds is -2",
             ),
         ] {
             assert!(said.contains(name), "{said}");
@@ -306,13 +309,13 @@ mod tests {
         }
         assert_eq!(
             command(|c| c.value = None),
-            "health_check.command without 'value': set it to the shell command to run"
+            "health_check.command has no 'value': set it to the shell command to run"
         );
         let said = command(|c| (c.value, c.shell) = (None, Some(false)));
         assert!(said.ends_with("set it to the path of the program"), "{said}");
         assert!(command(|c| c.value = Some("a\0".into())).contains("a zero byte"));
         let said = variable(|v| v.value = None);
-        let start = "health_check.command.environment, whose variable 'A' has no 'value'";
+        let start = "health_check.command.environment variable 'A' has no 'value'";
         assert!(said.starts_with(start), "{said}");
         assert!(variable(|v| v.name = "A=".into()).contains("an invalid name"));
         let secret = |v: &mut v1::environment::Variable| {
@@ -327,7 +330,7 @@ mod tests {
         });
         assert_eq!(
             said,
-            "check.command.command without 'value': set it to the shell command to run"
+            "check.command.command has no 'value': set it to the shell command to run"
         );
     }
 }

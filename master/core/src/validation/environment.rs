@@ -8,32 +8,34 @@ use mezzo_proto::v1::secret;
 /// Checks an environment. `of` is the prefix for errors, such as `task 't': command.environment`.
 pub(crate) fn check(of: &str, environment: &v1::Environment) -> Result<(), String> {
     for variable in &environment.variables {
-        let name = format!("{of} variable '{}'", variable.name.escape_debug());
-        check_variable(&name, variable)?;
+        let variable_label = format!("{of} variable '{}'", variable.name.escape_debug());
+        check_variable(&variable_label, variable)?;
     }
     Ok(())
 }
 
-fn check_variable(name: &str, variable: &Variable) -> Result<(), String> {
+fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), String> {
     match (variable.r#type(), &variable.value, &variable.secret) {
-        (Type::Unknown, ..) => Err(format!("{name} has type UNKNOWN: it must be VALUE or SECRET")),
+        (Type::Unknown, ..) => {
+            Err(format!("{variable_label} has type UNKNOWN: it must be VALUE or SECRET"))
+        }
         (Type::Value, None, _) => {
-            Err(format!("{name} has no 'value': a variable of type VALUE must have one"))
+            Err(format!("{variable_label} has no 'value': a variable of type VALUE must have one"))
         }
-        (Type::Value, Some(_), Some(_)) => {
-            Err(format!("{name} has a 'secret': a variable of type VALUE must not have one"))
-        }
-        (Type::Secret, _, None) => {
-            Err(format!("{name} has no 'secret': a variable of type SECRET must have one"))
-        }
-        (Type::Secret, Some(_), Some(_)) => {
-            Err(format!("{name} has a 'value': a variable of type SECRET must not have one"))
-        }
+        (Type::Value, Some(_), Some(_)) => Err(format!(
+            "{variable_label} has a 'secret': a variable of type VALUE must not have one"
+        )),
+        (Type::Secret, _, None) => Err(format!(
+            "{variable_label} has no 'secret': a variable of type SECRET must have one"
+        )),
+        (Type::Secret, Some(_), Some(_)) => Err(format!(
+            "{variable_label} has a 'value': a variable of type SECRET must not have one"
+        )),
         (Type::Secret, None, Some(secret)) => {
-            check_secret(name, secret)?;
+            check_secret(variable_label, secret)?;
             match secret.value.as_ref().is_some_and(|value| value.data.contains(&0)) {
                 true => Err(format!(
-                    "{name} has a 'secret.value' with a zero byte, which is not allowed in an environment variable"
+                    "{variable_label} has a 'secret.value' with a zero byte, which is not allowed in an environment variable"
                 )),
                 false => Ok(()),
             }
@@ -43,7 +45,7 @@ fn check_variable(name: &str, variable: &Variable) -> Result<(), String> {
 }
 
 /// Checks that a secret has the fields that its type requires.
-pub(super) fn check_secret(name: &str, secret: &v1::Secret) -> Result<(), String> {
+pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<(), String> {
     let (wanted, other) = match secret.r#type() {
         secret::Type::Unknown => return Ok(()),
         secret::Type::Reference => {
@@ -55,15 +57,15 @@ pub(super) fn check_secret(name: &str, secret: &v1::Secret) -> Result<(), String
     };
     let kind = secret.r#type().as_str_name();
     if !wanted.1 {
-        let wanted = wanted.0;
+        let wanted_field = wanted.0;
         return Err(format!(
-            "{name} has no 'secret.{wanted}': a secret of type {kind} must have it"
+            "{secret_owner} has no 'secret.{wanted_field}': a secret of type {kind} must have it"
         ));
     }
     if other.1 {
-        let other = other.0;
+        let other_field = other.0;
         return Err(format!(
-            "{name} has a 'secret.{other}': a secret of type {kind} must not have it"
+            "{secret_owner} has a 'secret.{other_field}': a secret of type {kind} must not have it"
         ));
     }
     Ok(())

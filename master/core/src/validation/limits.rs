@@ -5,7 +5,7 @@ use mezzo_proto::v1;
 use mezzo_types::{Resources, Scalar};
 
 /// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be infinity or at least the
-/// requested amount. The caller prefixes the error text with "task '…' has ".
+/// requested amount. The caller prefixes the error text with the task id.
 pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), String> {
     for (name, limit) in &task.limits {
         let request = match name.as_str() {
@@ -13,24 +13,27 @@ pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), 
             "mem" => requested.mem_mb(),
             _ => {
                 return Err(format!(
-                    "a limit for '{name}', but only 'cpus' and 'mem' support limits"
+                    "the task has a limit for '{name}', but only 'cpus' and 'mem' support limits"
                 ));
             }
         };
         if request <= Scalar::ZERO {
             return Err(format!(
-                "a limit for '{name}' but requests no '{name}': add '{name}' to 'resources'"
+                "the task has a limit for '{name}' but requests no '{name}': add '{name}' to 'resources'"
             ));
         }
         if limit.value == f64::INFINITY {
             continue;
         }
         let value = Scalar::from_f64(limit.value).map_err(|_| {
-            format!("a '{name}' limit of {}: the limit must be a number or Infinity", limit.value)
+            format!(
+                "the task has a '{name}' limit of {}: the limit must be a number or Infinity",
+                limit.value
+            )
         })?;
         if value < request {
             return Err(format!(
-                "a '{name}' limit of {value}, which is below its request of {request}"
+                "the task has a '{name}' limit of {value}, which is below its request of {request}"
             ));
         }
     }
@@ -55,22 +58,25 @@ mod tests {
         check(&[], Ok(()));
         check(&[("cpus", 0.5)], Ok(()));
         check(&[("cpus", f64::INFINITY)], Ok(()));
-        check(&[("cpus", 0.4)], Err("a 'cpus' limit of 0.4, which is below its request of 0.5"));
+        check(
+            &[("cpus", 0.4)],
+            Err("the task has a 'cpus' limit of 0.4, which is below its request of 0.5"),
+        );
         check(
             &[("mem", 64.0)],
-            Err("a limit for 'mem' but requests no 'mem': add 'mem' to 'resources'"),
+            Err("the task has a limit for 'mem' but requests no 'mem': add 'mem' to 'resources'"),
         );
         check(
             &[("disk", 64.0)],
-            Err("a limit for 'disk', but only 'cpus' and 'mem' support limits"),
+            Err("the task has a limit for 'disk', but only 'cpus' and 'mem' support limits"),
         );
         check(
             &[("cpus", -f64::INFINITY)],
-            Err("a 'cpus' limit of -inf: the limit must be a number or Infinity"),
+            Err("the task has a 'cpus' limit of -inf: the limit must be a number or Infinity"),
         );
         check(
             &[("cpus", f64::NAN)],
-            Err("a 'cpus' limit of NaN: the limit must be a number or Infinity"),
+            Err("the task has a 'cpus' limit of NaN: the limit must be a number or Infinity"),
         );
     }
 }

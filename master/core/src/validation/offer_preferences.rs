@@ -47,9 +47,9 @@ pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses `offer_constraints` by role. `call` is the name of the enclosing field, for errors.
+/// Parses `offer_constraints` by role. `call_field` is the name of the enclosing field, for errors.
 pub(crate) fn offer_constraints(
-    call: &str,
+    call_field: &str,
     constraints: Option<&OfferConstraints>,
     roles: &BTreeSet<String>,
 ) -> Result<ConstraintsOfRoles, String> {
@@ -58,19 +58,19 @@ pub(crate) fn offer_constraints(
     let count: usize = groups.map(|group| group.attribute_constraints.len()).sum();
     if count > CONSTRAINTS_MAX {
         return Err(format!(
-            "{call}.offer_constraints has {count} constraints: it may have at most {CONSTRAINTS_MAX}"
+            "{call_field}.offer_constraints has {count} constraints: it may have at most {CONSTRAINTS_MAX}"
         ));
     }
     let bytes = constraints.map_or(0, Message::encoded_len);
     if bytes > CONSTRAINTS_BYTES_MAX {
         return Err(format!(
-            "{call}.offer_constraints has {bytes} bytes: it may have at most {CONSTRAINTS_BYTES_MAX}"
+            "{call_field}.offer_constraints has {bytes} bytes: it may have at most {CONSTRAINTS_BYTES_MAX}"
         ));
     }
     let mut memory = ExpressionMemory::default();
     let mut by_role = BTreeMap::new();
     for (role, of_role) in constraints.iter().flat_map(|all| &all.role_constraints) {
-        let field = format!("{call}.offer_constraints.role_constraints['{role}']");
+        let field = format!("{call_field}.offer_constraints.role_constraints['{role}']");
         if !roles.contains(role) {
             return Err(format!(
                 "{field} is for a role in which the framework is not subscribed: its roles are [{}]",

@@ -128,7 +128,7 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
             && !framework.has(Capability::SharedResources)
         {
             return Err(format!(
-                "{volume} is shared, but the framework has no SHARED_RESOURCES capability"
+                "the volume {volume} is shared, but the framework has no SHARED_RESOURCES capability"
             ));
         }
         let persistence = volume.disk.as_deref().and_then(|disk| disk.persistence.as_ref());

@@ -100,8 +100,7 @@ fn amount(field: &str, name: &str, value: f64) -> Result<(), String> {
     if value.is_nan() || value < 0.0 {
         return Err(format!("{field}: {name} is {value}: amounts must be non-negative"));
     }
-    Scalar::from_f64(value)
-        .map_err(|error| format!("{field}: {name} is {value}, which {error}"))?;
+    Scalar::from_f64(value).map_err(|error| format!("{field}: {name} is {value}: {error}"))?;
     Ok(())
 }
 

@@ -32,9 +32,10 @@ pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Re
     }
     durations(task)?;
     shares_no_cgroups(task)?;
-    super::check::of_task(task).map_err(|error| format!("task '{id}' has {error}"))?;
+    super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     let wanted = resources(task, context)?;
-    super::limits::of_task(task, &wanted).map_err(|error| format!("task '{id}' has {error}"))?;
+    super::limits::of_task(task, &wanted)
+        .map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     Ok(wanted)
 }
 
@@ -57,7 +58,7 @@ pub(super) fn for_executor(
     }
     durations(task)?;
     super::check::of_task(task)
-        .map_err(|error| format!("task '{}' has {error}", task.task_id.value))?;
+        .map_err(|error| format!("task '{}' is invalid: {error}", task.task_id.value))?;
     resources(task, context)
 }
 

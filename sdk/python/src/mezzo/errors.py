@@ -33,7 +33,7 @@ class SubscriptionRefused(MezzoError):
     """The server refused the subscription. `code` is the HTTP status."""
 
     def __init__(self, server: str, code: int, message: str):
-        super().__init__(f"the {server} refused the subscription with {code}: {message}")
+        super().__init__(f"the {server} refused the subscription with status {code}: {message}")
         self.code = code
         self.message = message
 
@@ -42,7 +42,7 @@ class CallRefused(MezzoError):
     """The server refused a call. `code` is the HTTP status."""
 
     def __init__(self, server: str, call: str, code: int, message: str):
-        super().__init__(f"the {server} refused {call} with {code}: {message}")
+        super().__init__(f"the {server} refused {call} with status {code}: {message}")
         self.call = call
         self.code = code
         self.message = message

@@ -350,12 +350,12 @@ impl World {
             }
             self.advance();
         }
-        let well = self.heal();
+        let healthy = self.heal();
         let mut led_since = None;
         for _ in 0..HEALED_STEPS {
             self.advance();
             let leading =
-                Vec::from_iter(well.iter().copied().filter(|who| self.nodes[*who].is_leading));
+                Vec::from_iter(healthy.iter().copied().filter(|who| self.nodes[*who].is_leading));
             led_since = match (leading.as_slice(), led_since) {
                 ([leader], Some((since, same))) if *leader == same => Some((since, same)),
                 ([leader], _) => Some((self.step, *leader)),
@@ -364,8 +364,9 @@ impl World {
         }
         match led_since {
             Some((since, _)) if self.step - since >= STABLE_STEPS => Ok(()),
-            other => Err(format!(
-                "no stable leader among {well:?}: (since, leader) is {other:?} at step {}",
+            leadership => Err(format!(
+                "no stable leader among the healthy nodes {healthy:?} at step {}; the current \
+                 leadership, as (first step, leader), is {leadership:?}",
                 self.step
             )),
         }

@@ -389,7 +389,7 @@ fn converts_allocated_and_free_resources() {
         last_copy: false,
     };
     let error = allocator.convert_available(at(1), &agent, &[step(64)]).unwrap_err();
-    assert_eq!(error.to_string(), "it needs mem:64, but only {} is available");
+    assert_eq!(error.to_string(), "the operation needs mem:64, but only {} is available");
     let allocated = Conversion {
         consumed: room(0, 64).allocate("web"),
         converted: reserved(room(0, 64), "web").allocate("web"),

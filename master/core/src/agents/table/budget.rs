@@ -117,8 +117,8 @@ impl AgentBudgets {
             Some((principal, _)) => Err(Violation {
                 name: "bounded",
                 detail: format!(
-                    "no memory budget is recorded for the agents of {}",
-                    owner(principal.as_deref())
+                    "no memory budget is recorded for the agents of {principal}",
+                    principal = owner(principal.as_deref())
                 ),
             }),
             None => Ok(()),
@@ -141,9 +141,9 @@ impl Agents {
         let rested_ns = budget.rested_ns.max(now.mono_ns) + duration_ns(bytes);
         if rested_ns > now.mono_ns + duration_ns(self.budgets.bytes_max) {
             return Err(format!(
-                "new agents of {} are registering too fast: this agent will retry until it is \
+                "new agents of {principal} are registering too fast: this agent will retry until it is \
                  admitted",
-                owner(principal.as_deref())
+                principal = owner(principal.as_deref())
             ));
         }
         budget.rested_ns = rested_ns;
@@ -166,7 +166,7 @@ impl Agents {
             let Some((_, id)) = budget.away.pop_first() else {
                 return Err(format!(
                     "the agents of {} take {} bytes of the master's memory, and this agent does \
-                     not fit into their limit of {} bytes: stop some of these agents, or give the \
+                     not fit into their per-principal limit of {} bytes: stop some of these agents, or give the \
                      agents separate principals",
                     owner(principal.as_deref()),
                     budget.bytes,
@@ -225,9 +225,9 @@ impl Agents {
             return Ok(());
         }
         Err(format!(
-            "the agents of {} would have {count} different custom resources, but the limit is \
+            "the agents of {principal} would have {count} different custom resources, but the limit is \
              {NAMES_MAX}: use the same names on all agents, or use attributes",
-            owner(principal.as_deref())
+            principal = owner(principal.as_deref())
         ))
     }
 

@@ -67,7 +67,7 @@ impl Master {
                      operations: acknowledge their terminal statuses first"
                 ));
             }
-            for (owner, bytes, most) in [
+            for (owner_kind, bytes, most) in [
                 ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
                 (
                     "principal",
@@ -78,8 +78,8 @@ impl Master {
             ] {
                 if bytes >= most {
                     return Err(format!(
-                        "the {owner} has {bytes} bytes of unacknowledged operations: the limit is {most}; try \
-                         again after the terminal statuses of these operations have been acknowledged"
+                        "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {most}; \
+                         try again after the terminal statuses of these operations have been acknowledged"
                     ));
                 }
             }
