@@ -70,6 +70,9 @@ impl AsyncRead for MeteredSocket {
         let new = buffer.filled().len() - before;
         if new > 0 {
             self.count(new);
+            if self.counted.is_some() && self.memory.is_far_over_limit() {
+                return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
+            }
         }
         read
     }
@@ -102,5 +105,33 @@ impl AsyncWrite for MeteredSocket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::connection_limiter::ConnectionLimiter;
+    use crate::unread::Unread;
+
+    /// Regression test: thousands of unfinished TLS handshakes grew faster than their connections were closed.
+    #[tokio::test]
+    async fn stops_reading_from_a_stranger_while_other_connections_are_still_closing() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
+        let address = listener.local_addr().expect("known");
+        let mut peer = TcpStream::connect(address).await.expect("connects");
+        let (stream, _) = listener.accept().await.expect("accepts");
+        let unread = Unread::new(10 * STEP);
+        let admitted = ConnectionLimiter::new(8, true).admit().expect("room");
+        let mut socket = MeteredSocket::new(stream, admitted, unread.connection());
+        let _closing = unread.connection().count(15 * STEP);
+        let mut half = vec![0; STEP / 2];
+        peer.write_all(&vec![1; STEP]).await.expect("sends");
+        socket.read_exact(&mut half).await.expect("a small request should still be read");
+        let error = socket.read_exact(&mut half).await.expect_err("the rest should be refused");
+        assert_eq!(error.kind(), io::ErrorKind::OutOfMemory);
     }
 }

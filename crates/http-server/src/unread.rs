@@ -160,6 +160,13 @@ impl ConnectionMemory {
         self.backlog.close.notified().await;
     }
 
+    /// Returns whether all connections together exceed the limit by more than half. That happens when many connections
+    /// grow at once, because a connection that was told to close frees its memory only when its task runs again.
+    pub(crate) fn is_far_over_limit(&self) -> bool {
+        let shared = &self.unread.shared;
+        shared.total.load(Ordering::Relaxed) > shared.limit.saturating_add(shared.limit / 2)
+    }
+
     /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If `is_own`
     /// is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
     pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> Piece {
