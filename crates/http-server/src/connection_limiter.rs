@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use tokio::sync::Notify;
+
 use crate::admitted::Admitted;
 use crate::eviction::EvictionQueue;
 use crate::limits::REPORT_PAUSE;
@@ -83,7 +85,7 @@ impl ConnectionLimiter {
     }
 
     /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
-    /// 1. the oldest unauthenticated connection, if authentication is required;
+    /// 1. the oldest unauthenticated connection, if authentication is required and there are enough of these;
     /// 2. the connection that has been idle longest;
     /// 3. a connection of the principal with the most connections.
     ///
@@ -104,10 +106,22 @@ impl ConnectionLimiter {
         Some(Admitted::new(self.clone()))
     }
 
+    /// Chooses a connection to close while only a few connections are unauthenticated. Otherwise, at the limit, each new
+    /// connection would close the previous one in the middle of its TLS handshake.
+    fn instead_of_newcomer(&self) -> Option<Arc<Notify>> {
+        let limit = self.shared.limit;
+        if self.eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
+            return None;
+        }
+        let idle = self.eviction_queue(EvictionQueue::take_idle);
+        idle.or_else(|| self.shares(|shares| shares.take_from_largest(limit / 2)))
+    }
+
     /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
     /// closed.
     pub(crate) fn displace(&self) -> bool {
-        let first = self.eviction_queue(EvictionQueue::take_first);
+        let first = self.instead_of_newcomer();
+        let first = first.or_else(|| self.eviction_queue(EvictionQueue::take_first));
         let protected = (self.shared.limit / PROTECTED_SHARE).max(1);
         let first = first.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
         let Some(leave) = first else { return false };
@@ -247,6 +261,23 @@ mod tests {
         assert!(limiter.admit().is_none());
         drop(second);
         assert_eq!((one.is_busy(), one.requests()), (false, 2));
+    }
+
+    /// Regression test: one principal filled all connections, and a trickle of new ones then kept every client out.
+    #[test]
+    fn newcomer_outlasts_the_connections_of_a_greedy_principal() {
+        let limiter = ConnectionLimiter::new(64, true);
+        let greedy = [(); 64].map(|()| limiter.admit().expect("room"));
+        let _requests = greedy.each_ref().map(|admitted| {
+            let mut extensions = http::Extensions::new();
+            extensions.insert(admitted.authenticated());
+            Authenticated::record(&extensions, "guest");
+            admitted.request()
+        });
+        let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
+        assert!(!newcomers.iter().any(|newcomer| told(newcomer)));
+        let _fifth = limiter.admit().expect("admitted by evicting the oldest newcomer");
+        assert!(told(&newcomers[0]));
     }
 
     #[test]

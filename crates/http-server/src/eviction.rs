@@ -48,7 +48,22 @@ impl EvictionQueue {
                 return Some(leave);
             }
         }
+        self.take_idle()
+    }
+
+    /// Removes the connection that has been idle longest, and returns its notifier.
+    pub(crate) fn take_idle(&mut self) -> Option<Arc<Notify>> {
         self.idle.pop_first().map(|(_, leave)| leave)
+    }
+
+    /// Returns whether at least `count` connections are unauthenticated. Some that have just authenticated may count too.
+    pub(crate) fn has_unauthenticated(&mut self, count: usize) -> bool {
+        while let Some(oldest) = self.unauthenticated.first_entry()
+            && oldest.get().0.is_recorded()
+        {
+            oldest.remove();
+        }
+        self.unauthenticated.len() >= count
     }
 
     #[cfg(test)]
