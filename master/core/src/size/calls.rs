@@ -15,6 +15,10 @@ const RECONCILED_MAX: usize = 100_000;
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
 const OPERATIONS_MAX: usize = 10_000;
 
+/// Maximum length of a list of roles to revive or suppress. It exceeds a framework's number of roles, because a list may
+/// repeat a role.
+pub(crate) const LISTED_ROLES_MAX: usize = 10_000;
+
 /// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a
 /// list, which requires a scan of all ranges and set items that are already in the list. This constant is the maximum
 /// number of ranges and items scanned in total.
@@ -29,7 +33,11 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
     let grouped = groups.map(|group| group.task_group.tasks.len()).sum();
     let tasks = call.reconcile.as_ref().map_or(0, |call| call.tasks.len());
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
+    let revived = call.revive.as_ref().map_or(0, |call| call.roles.len());
+    let suppressed = call.suppress.as_ref().map_or(0, |call| call.roles.len());
     for (field, count, most) in [
+        ("revive.roles", revived, LISTED_ROLES_MAX),
+        ("suppress.roles", suppressed, LISTED_ROLES_MAX),
         ("accept.operations", accepted.count(), OPERATIONS_MAX),
         ("accept.operations.launch.task_infos", launched, OPERATIONS_MAX),
         ("accept.operations.launch_group.task_group.tasks", grouped, OPERATIONS_MAX),

@@ -174,6 +174,13 @@ fn refuses_calls_that_are_too_much_work() {
         call.reconcile = Some(call::Reconcile { tasks });
     });
     assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    let roles = vec!["*".to_owned(); 10_001];
+    crate::validation::roles_subset("suppressed_roles", &roles, &["*".to_owned()].into())
+        .expect_err("the list should be too long");
+    let refused = cluster.call(stream, &id, call::Type::Revive, |call| {
+        call.revive = Some(call::Revive { roles });
+    });
+    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
     let operations = vec![v1::offer::Operation::default(); 10_001];
     let refused = cluster.call(stream, &id, call::Type::Accept, |call| {
         call.accept = Some(call::Accept { operations, ..call::Accept::default() });

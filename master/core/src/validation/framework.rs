@@ -127,6 +127,10 @@ pub(crate) fn roles_subset(
     named: &[String],
     roles: &BTreeSet<String>,
 ) -> Result<(), String> {
+    let (count, most) = (named.len(), crate::size::LISTED_ROLES_MAX);
+    if count > most {
+        return Err(format!("{field} has {count} entries: it may have at most {most}"));
+    }
     match named.iter().find(|role| !roles.contains(*role)) {
         None => Ok(()),
         Some(role) => Err(format!(
