@@ -130,7 +130,8 @@ impl Zygote {
 
 impl Drop for Zygote {
     fn drop(&mut self) {
-        // Kill the zygote. If it were merely stopped, it could resume later and still create the container.
+        // Kill the zygote instead of only closing its socket. An unresponsive zygote, for example after SIGSTOP, could
+        // wake up later and fork a container whose request the launcher has already given up.
         let _ = self.process.signal(Signal::SIGKILL as i32);
     }
 }
