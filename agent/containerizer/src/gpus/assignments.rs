@@ -126,7 +126,7 @@ impl Assignments {
         self.slots.iter().filter(has).map(|slot| slot.id.clone()).collect()
     }
 
-    /// Returns whether a container holds all GPUs assigned to it.
+    /// Returns whether all GPUs of a container are ready for it, because no earlier container still uses them.
     pub(super) fn has_all(&self, container: &ContainerId) -> bool {
         let mine = self.slots.iter().filter(|slot| slot.containers.contains(container));
         mine.into_iter().all(|slot| slot.containers.front() == Some(container))

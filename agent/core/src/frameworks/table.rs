@@ -16,9 +16,9 @@ use crate::memory_budget::FrameworkBudget;
 use crate::output::Output;
 use crate::tasks::Tasks;
 
-/// Memory limit for the tasks and executors of all frameworks. A typical task description takes about 5 KiB.
+/// Maximum memory that the agent uses to store the descriptions of all tasks and executors. A typical task takes 5 KiB.
 const ALL_BYTES_MAX: usize = 192 << 20;
-/// Memory limit for the tasks and executors of a single framework.
+/// Maximum memory that the agent uses to store the descriptions of one framework's tasks and executors.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
 /// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged updates. The limit
 /// bounds the size of the `Register` message, and the number of status updates that the agent resends after
