@@ -39,6 +39,10 @@ use crate::unread::{
 };
 use crate::web_pages::PageRules;
 
+/// Size of the two buffers that tonic keeps for each open stream of the reflection and health services. Those services
+/// need no permission.
+const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
+
 /// Response to a peer that is refused at the connection limit.
 const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 44\r\n\r\n\
@@ -137,7 +141,7 @@ pub async fn serve(
                 Connection::new(stream, limits, Arc::clone(&admitted), Arc::clone(&unread));
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
-                let (served, underway) = (Arc::clone(&served), served.underway());
+                let (served, underway) = (Arc::clone(&served), served.underway(&request));
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
                 // only this small outer future.
                 async move { Box::pin(Served::clone(&served).answer(request, underway)).await }
@@ -259,8 +263,10 @@ struct RequestGuard {
 }
 
 impl Served {
-    fn underway(&self) -> RequestGuard {
-        RequestGuard { _busy: self.admitted.request(), _stream: self.unread.count(STREAM_BYTES) }
+    fn underway(&self, request: &Request<Incoming>) -> RequestGuard {
+        let is_standard_service = request.uri().path().starts_with("/grpc.");
+        let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
+        RequestGuard { _busy: self.admitted.request(), _stream: self.unread.count(bytes) }
     }
 
     async fn answer(
