@@ -86,7 +86,7 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
 ) -> F::Output {
     let mut places = PollSemaphore::new(Arc::clone(&PLACES));
     let (mut needs_place, mut held) = (false, None);
-    poll_fn(move |context| {
+    let output = poll_fn(|context| {
         drop(held.take());
         // `needs_place` stays true until the permit arrives. A permit that nobody takes would block all other waiters.
         needs_place |= !priority.is_raised() && BURSTS.is_full(Instant::now());
@@ -99,7 +99,7 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         if needs_place && place.is_none() {
             BURSTS.record(ended, ended - began);
         }
-        if was_long && place.is_some() && polled.is_pending() {
+        if was_long && place.is_some() {
             // Yield to the runtime, but keep the permit until this connection's next poll. All other ready tasks thus
             // get to run before the permit passes to another busy connection.
             held = place;
@@ -107,7 +107,12 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         }
         polled
     })
-    .await
+    .await;
+    if held.is_some() {
+        // The last poll was long too, so the other ready tasks must also run before this permit is returned.
+        tokio::task::yield_now().await;
+    }
+    output
 }
 
 #[cfg(test)]
