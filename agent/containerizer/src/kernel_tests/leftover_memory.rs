@@ -74,8 +74,9 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut endings = BTreeMap::new();
     while endings.len() < 2 {
         if let ContainerEvent::Exited { container, ending } = f.event().await {
-            let is_holder = container.as_str() == "holder";
-            assert_eq!(ending == Ending::Status(0), !is_holder, "{container}: {ending:?}");
+            // The holder ends only if it is killed. The bystander may die too: the kernel can choose a second victim
+            // before the holder has closed its files.
+            assert!(container.as_str() != "holder" || ending != Ending::Status(0), "{ending:?}");
             endings.insert(container, ending);
         }
     }
