@@ -42,18 +42,16 @@ pub(super) fn authenticate(
     Ok(Some(claims))
 }
 
-/// Checks that the token in `authorization` belongs to the executor named in the call. Returns the token's container,
-/// or `None` if executor authentication is off.
+/// Checks that `claims`, the result of [`authenticate`], belong to the executor named in the call. Returns the token's
+/// container, or `None` if executor authentication is off.
 pub(super) fn admit(
-    context: &Context,
-    authorization: Option<&HeaderValue>,
+    claims: Option<&ExecutorClaims>,
     call: &Call,
 ) -> Result<Option<ContainerId>, Refusal> {
-    let Some(claims) = authenticate(context, authorization)? else { return Ok(None) };
-    if (&claims.fid, &claims.eid) == (&call.framework_id.value, &call.executor_id.value) {
-        return Ok(Some(claims.cid.into()));
+    let Some(ExecutorClaims { fid, eid, cid }) = claims else { return Ok(None) };
+    if (fid, eid) == (&call.framework_id.value, &call.executor_id.value) {
+        return Ok(Some(cid.as_str().into()));
     }
-    let ExecutorClaims { fid, eid, .. } = claims;
     let message = format!("the token belongs to executor '{eid}' of framework '{fid}'");
     Err(Refusal { code: StatusCode::FORBIDDEN, message })
 }
@@ -174,7 +172,9 @@ mod tests {
             ..Call::default()
         };
         let code = |shown: Option<&HeaderValue>, call: &Call| {
-            admit(&context, shown, call).err().map(|refusal| refusal.code.as_u16())
+            let admitted =
+                authenticate(&context, shown).and_then(|claims| admit(claims.as_ref(), call));
+            admitted.err().map(|refusal| refusal.code.as_u16())
         };
         assert_eq!(code(Some(&shown), &call("f", "e")), None);
         assert_eq!(code(Some(&shown), &call("f", "other")), Some(403));

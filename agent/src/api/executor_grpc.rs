@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
-use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use mezzo_access::Authenticated;
+use mezzo_access::{Authenticated, ExecutorClaims};
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
 use mezzo_http_server::{Messages, Received, send_messages};
 use mezzo_proto::grpc::decode;
@@ -56,7 +55,7 @@ impl Api {
         let (metadata, extensions, _) = request.into_parts();
         let mut calls = Messages::of(&extensions, MAX_EXECUTOR_BYTES)?;
         let authorization = metadata.into_headers().remove(AUTHORIZATION);
-        executor::authenticate(&self.context, authorization.as_ref())
+        let claims = executor::authenticate(&self.context, authorization.as_ref())
             .map_err(|refusal| Status::unauthenticated(refusal.message))?;
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
@@ -69,7 +68,7 @@ impl Api {
         validate_call(&call).map_err(|error| {
             Status::invalid_argument(format!("Failed to validate Executor::Call: {error}"))
         })?;
-        let admitted = executor::admit(&self.context, authorization.as_ref(), &call);
+        let admitted = executor::admit(claims.as_ref(), &call);
         let container = admitted.map_err(|refusal| Status::permission_denied(refusal.message))?;
         Authenticated::record(&extensions, &call.framework_id.value);
         let subscribed = self.context.executors.subscribe(call, container).await;
@@ -85,7 +84,7 @@ impl Api {
         results.try_send(taken).map_err(|error| Status::internal(error.to_string()))?;
         // The event stream owns `ended`. When the stream ends or is dropped, `over` resolves and `read_calls` stops.
         let (ended, over) = oneshot::channel::<()>();
-        tokio::spawn(read_calls(calls, self.clone(), authorization, over, results));
+        tokio::spawn(read_calls(calls, self.clone(), claims, over, results));
         let events = executor::events(subscription).map(|event| RawResponse {
             event: Some(executor::encode(&event, Encoding::Protobuf)),
             result: None,
@@ -97,14 +96,14 @@ impl Api {
         Ok(send_messages(futures::stream::select(events, results).map(Ok)))
     }
 
-    async fn carry_out(&self, authorization: Option<&HeaderValue>, call: Call) -> (u32, String) {
+    async fn carry_out(&self, claims: Option<&ExecutorClaims>, call: Call) -> (u32, String) {
         if call.r#type == Some(call::Type::Subscribe as i32) {
             return (400, "SUBSCRIBE is only valid as the first call of a stream".to_owned());
         }
         if let Err(error) = validate_call(&call) {
             return (400, format!("Failed to validate Executor::Call: {error}"));
         }
-        let container = match executor::admit(&self.context, authorization, &call) {
+        let container = match executor::admit(claims, &call) {
             Ok(container) => container,
             Err(refusal) => return (u32::from(refusal.code.as_u16()), refusal.message),
         };
@@ -134,7 +133,7 @@ fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
 async fn read_calls(
     mut calls: Messages,
     api: Api,
-    authorization: Option<HeaderValue>,
+    claims: Option<ExecutorClaims>,
     mut over: oneshot::Receiver<()>,
     results: mpsc::Sender<CallResult>,
 ) {
@@ -147,8 +146,7 @@ async fn read_calls(
         };
         let Ok(Some(bytes)) = request else { return };
         let Ok(ConnectRequest { seq, call }) = parse(bytes).await else { return };
-        let (code, mut message) =
-            api.carry_out(authorization.as_ref(), call.unwrap_or_default()).await;
+        let (code, mut message) = api.carry_out(claims.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
         // Release the memory reserved for this call before sending its result, because `send` waits indefinitely if the

@@ -26,16 +26,19 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
 async fn answer(context: Context, request: Request) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
     let shown = parts.headers.get(header::AUTHORIZATION);
-    if let Err(refusal) = executor::authenticate(&context, shown) {
-        discard(body).await;
-        return Err(refusal);
-    }
+    let claims = match executor::authenticate(&context, shown) {
+        Ok(claims) => claims,
+        Err(refusal) => {
+            discard(body).await;
+            return Err(refusal);
+        }
+    };
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_EXECUTOR_BYTES).await?;
     validate_call(&call)
         .map_err(|error| Refusal::bad(format!("Failed to validate Executor::Call: {error}")))?;
-    let container = executor::admit(&context, shown, &call)?;
+    let container = executor::admit(claims.as_ref(), &call)?;
     Authenticated::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
         let accepted = Encoding::accepted(&parts.headers)?;
