@@ -79,7 +79,7 @@ impl Master {
     pub(crate) fn update_quotas(
         &mut self,
         now: Now,
-        quotas: Vec<QuotaConfig>,
+        mut quotas: Vec<QuotaConfig>,
         force: bool,
     ) -> Outcome {
         for quota in &quotas {
@@ -87,7 +87,6 @@ impl Master {
         }
         // If the call lists a role several times, keep only its last quota. Applying the earlier quotas would be wasted
         // work, and each costs a scan of all tasks and offers.
-        let mut quotas = quotas;
         let mut seen = BTreeSet::new();
         quotas.reverse();
         quotas.retain(|quota| seen.insert(quota.role.clone()));

@@ -59,12 +59,8 @@ impl Master {
         let tasks = agent.tasks().iter().filter_map(|key| self.frameworks.task(&key.0, &key.1));
         let adopted = tasks.filter(|task| task.launch == LaunchPosition::default());
         let executors = agent.executors().values().map(|executor| &executor.resources);
-        let stored = adopted.map(|task| &task.resources).chain(executors).flat_map(Resources::iter);
-        let ranges = stored.map(|resource| match &resource.value {
-            Value::Ranges(ranges) => ranges.iter().count(),
-            Value::Scalar(_) | Value::Set(_) => 0,
-        });
-        if ranges.sum::<usize>() <= size::USED_RANGES_MAX {
+        let stored = adopted.map(|task| &task.resources).chain(executors);
+        if stored.map(size::count_ranges).sum::<usize>() <= size::USED_RANGES_MAX {
             return agent.total().clone();
         }
         agent.total().filter(|resource| !matches!(resource.value, Value::Ranges(_)))
