@@ -97,7 +97,7 @@ impl Sources<'_> {
         FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups }
     }
 
-    /// If `path` lies in a persistent volume, checks that the container's user may access it. The launcher mounts the
+    /// Checks that the container's user may access `path`, if `path` is in a persistent volume. The launcher mounts the
     /// path as root, so the mount would otherwise bypass the permissions in the volume. Returns the inode number of the
     /// checked file, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
