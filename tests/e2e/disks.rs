@@ -82,7 +82,8 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let (mut probe, agent) = (Probe::connect(&cluster).await, cluster.agent_address());
     let page = |path| cluster.get(agent, path).expect("GET should succeed");
     let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
-    probe.launch(task("fills").shell(fill));
+    // The kernel charges the task for its cached inodes, which exceed the default memory of a test task.
+    probe.launch(task("fills").mem(256.0).shell(fill));
     probe.until_running("fills").await;
     probe.until_seen("the inodes run out", || page("/health").contains("too many files")).await;
 
