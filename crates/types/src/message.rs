@@ -48,6 +48,8 @@ pub enum ResourceFault {
     TwoValues { kind: &'static str, field: &'static str },
     #[error("the resource's amount {value} is invalid: {error}")]
     Amount { value: f64, error: ScalarError },
+    #[error("the amounts of this resource in the list add up to {0}; the maximum is 10^12")]
+    Sum(Scalar),
     #[error("the resource's amount is {0}; amounts must not be negative")]
     Negative(f64),
     #[error("the resource's amount {0} rounds to 0; the smallest amount is 0.001")]
@@ -110,11 +112,9 @@ impl Resources {
     pub fn from_proto(messages: &[v1::Resource]) -> Result<Resources, ResourceError> {
         let mut all = Resources::new();
         for (index, message) in messages.iter().enumerate() {
-            all.insert(Resource::from_proto(message).map_err(|fault| ResourceError {
-                index,
-                name: message.name.clone(),
-                fault,
-            })?);
+            Resource::from_proto(message)
+                .and_then(|resource| all.try_insert(resource).map_err(ResourceFault::Sum))
+                .map_err(|fault| ResourceError { index, name: message.name.clone(), fault })?;
         }
         Ok(all)
     }

@@ -111,6 +111,23 @@ impl Resources {
         self.insert_copies(resource, 1);
     }
 
+    /// Adds one resource of a list that is being parsed.
+    ///
+    /// # Errors
+    /// The merged amount, if it exceeds [`Scalar::MAX`]. Such a list could be written to the log or sent to an agent,
+    /// but not read again.
+    pub(crate) fn try_insert(&mut self, resource: Resource) -> Result<(), Scalar> {
+        if let (Ok(at), Value::Scalar(added)) = (self.position(&resource), &resource.value)
+            && let Value::Scalar(held) = &self.list()[at].resource.value
+            && !resource.is_counted()
+            && held.saturating_add(*added) > Scalar::MAX
+        {
+            return Err(held.saturating_add(*added));
+        }
+        self.insert(resource);
+        Ok(())
+    }
+
     fn insert_copies(&mut self, resource: Resource, copies: u32) {
         if resource.value.is_empty() || copies == 0 {
             return;

@@ -100,7 +100,9 @@ fn parse_text(text: &str, default_role: &str) -> Result<Resources, SyntaxError> 
     for entry in Span::new(text).split(|character| character == ';') {
         let entry = entry.trim();
         if !entry.is_empty() {
-            all.insert(parse_entry(entry, default_role)?);
+            all.try_insert(parse_entry(entry, default_role)?).map_err(|_| {
+                entry.expected("amounts of the same resource that add up to at most 10^12")
+            })?;
         }
     }
     Ok(all)
@@ -221,6 +223,7 @@ mod tests {
             ("cpus:-1", "column 6: expected an amount that is not negative, found `-1`".into()),
             ("cpus:0.0001", "column 6: expected 0 or at least 0.001 (amounts have three decimals), found `0.0001`".into()),
             ("mem:1e13", "column 5: expected an amount of at most 10^12, found `1e13`".into()),
+            ("mem:1e12;mem:1", "column 10: expected amounts of the same resource that add up to at most 10^12, found `mem:1`".into()),
             ("cpus:inf", format!("column 6: expected {value} `cpus`, found `inf`")),
             ("cpus:nan", format!("column 6: expected {value} `cpus`, found `nan`")),
             ("gpus:0.5", "column 6: expected a whole number of `gpus`, found `0.5`".into()),

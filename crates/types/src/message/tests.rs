@@ -199,3 +199,16 @@ fn an_error_names_the_resource() {
         "resource 2 (`mem`): the resource's amount is -1; amounts must not be negative"
     );
 }
+
+/// Regression test: the sum was accepted, but the message that it was converted to was invalid.
+#[test]
+fn rejects_amounts_whose_sum_exceeds_the_maximum() {
+    let half = message(&scalar("mem", "5e11", ""));
+    let mut list = vec![half.clone(), half];
+    assert_eq!(Resources::from_proto(&list).unwrap().mem_mb(), Scalar::MAX);
+    list.push(message(&scalar("mem", "1", "")));
+    assert_eq!(
+        Resources::from_proto(&list).unwrap_err().to_string(),
+        "resource 3 (`mem`): the amounts of this resource in the list add up to 1000000000001; the maximum is 10^12"
+    );
+}
