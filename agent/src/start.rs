@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_access::{Caller, Identity, IdentityError};
+use mezzo_access::{Caller, DirectoryError, Identity, IdentityError, protected_directory};
 use mezzo_agent_container::{ContainerEvent, Observed};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
 use mezzo_agent_containerizer::host::clock::Clock;
@@ -80,7 +80,7 @@ pub enum AgentError {
         flag: &'static str,
         path: PathBuf,
         #[source]
-        source: io::Error,
+        source: DirectoryError,
     },
     #[error("could not determine the agent's resources")]
     Resources(#[source] ResourcesError),
@@ -509,7 +509,7 @@ async fn unguarded(containers: &Containerizer) -> String {
 
 /// Creates a directory and returns its absolute path.
 fn directory(path: &Path, what: &'static str, flag: &'static str) -> Result<PathBuf, AgentError> {
-    create_open(path).and_then(|()| path.canonicalize()).map_err(|source| AgentError::Directory {
+    protected_directory(path, create_open).map_err(|source| AgentError::Directory {
         what,
         flag,
         path: path.to_owned(),

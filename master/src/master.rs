@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mezzo_access::{AclsFlag, Caller};
+use mezzo_access::{AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_replicated_log_election::ZooKeeperUrl;
@@ -45,11 +45,11 @@ pub enum MasterError {
     SecretOnTheNetwork,
     #[error("invalid authentication settings")]
     Access(#[source] anyhow::Error),
-    #[error("could not create the work directory {path}: choose another with --work-dir")]
+    #[error("could not use {path} as work directory; choose another with --work-dir")]
     WorkDir {
         path: PathBuf,
         #[source]
-        source: std::io::Error,
+        source: DirectoryError,
     },
     #[error("could not open the registry in {path}")]
     Registry {
@@ -145,7 +145,7 @@ pub async fn run(
             () = &mut shutdown => return Ok(()),
         }
     }
-    std::fs::create_dir_all(&flags.work_dir)
+    protected_directory(&flags.work_dir, create_owner_writable)
         .map_err(|source| MasterError::WorkDir { path: flags.work_dir.clone(), source })?;
     let clock = Clock::start();
     let start_time = clock.now().unix_secs_f64();

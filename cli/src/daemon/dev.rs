@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
+use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
 use mezzo_sdk::IdentityFlags;
 use mezzo_telemetry::{Heartbeat, init_logging};
@@ -235,14 +236,15 @@ impl<S> Daemon<S> {
 
 /// Creates the data directory if necessary and returns its absolute path.
 fn data_directory(directory: &Path) -> Result<PathBuf, Failure> {
-    std::fs::create_dir_all(directory).and_then(|()| directory.canonicalize()).map_err(|error| {
-        Failure::from_error(format!("could not create {}", directory.display()), &error)
+    protected_directory(directory, create_owner_writable).map_err(|error| {
+        Failure::from_error(format!("could not use {}", directory.display()), &error)
             .hint("choose another directory with --data-dir DIR")
     })
 }
 
 /// Checks that no other user can change or replace the data directory, whose path must be canonical.
 /// Otherwise a local user could put their own certificate authority there, and then run tasks as root.
+/// Unlike [`protected_directory`], this check also rejects home directories and group-writable directories.
 fn check_protected(directory: &Path) -> Result<(), Failure> {
     const WRITABLE_BY_OTHERS: u32 = 0o022;
     const STICKY: u32 = 0o1000;

@@ -13,6 +13,7 @@
 //! | `tls` | certificates and keys, reloaded when they change |
 //! | `acceptor` | the server side of a TLS connection |
 //! | `secret_file` | reading private files with credentials, tokens or keys |
+//! | `protected_directory` | checks that other users cannot control a daemon's directory |
 //! | `credentials` | the credentials that a server accepts |
 //! | `verification_queue` | a fair queue of secrets to verify |
 //! | `token_keys` | keys of trusted token issuers |
@@ -56,6 +57,8 @@ mod flag;
 mod identity;
 mod local_server;
 #[cfg(feature = "server")]
+mod protected_directory;
+#[cfg(feature = "server")]
 mod refusal_limit;
 mod secret_file;
 mod socket_owner;
@@ -94,6 +97,8 @@ pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
 pub use local_server::is_untrusted_peer;
+#[cfg(feature = "server")]
+pub use protected_directory::{DirectoryError, create_owner_writable, protected_directory};
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
 pub use secret_file::SecretFileError;
