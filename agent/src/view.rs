@@ -7,6 +7,7 @@ mod visibility;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use mezzo_access::Caller;
 use mezzo_agent_containerizer::isolators::memory_bytes;
 use mezzo_agent_core::{ExecutorPhase, ExecutorView, TaskStage, TaskView, ViewChange};
 use mezzo_proto::v1::agent::response::{
@@ -217,19 +218,23 @@ impl View {
         self.read().agent.as_deref().cloned()
     }
 
-    /// Finds the latest run of a task. Without `framework`, the task id must be unique.
+    /// Finds the latest run of a task. Without `framework`, the task id must be unique. Ignores tasks that the caller
+    /// may neither view nor read the files of.
     ///
     /// # Errors
     /// Several frameworks have a task with this id.
     pub(crate) fn locate(
         &self,
+        caller: &Caller,
         framework: Option<&FrameworkId>,
         task: &TaskId,
     ) -> Result<Option<Located>, Ambiguous> {
+        let viewer = self.seen_by(caller);
         let state = self.read();
         let matches = |entry: &&Entry| {
             entry.task.task_id == *task
                 && framework.is_none_or(|wanted| entry.task.framework_id == *wanted)
+                && viewer.may_locate(&state, entry)
         };
         let living: Vec<&Entry> = state.tasks.values().filter(matches).collect();
         let found: Vec<&Entry> = if living.is_empty() {
@@ -563,11 +568,15 @@ mod tests {
         })));
     }
 
+    fn anonymous() -> Caller {
+        Caller::new(None, Arc::default())
+    }
+
     #[test]
     fn a_task_moves_from_launched_to_completed() {
         let view = View::default();
         put(&view, "f", TaskStage::Launching, v1::TaskState::TaskStarting);
-        let located = view.locate(None, &"t".into()).unwrap().unwrap();
+        let located = view.locate(&anonymous(), None, &"t".into()).unwrap().unwrap();
         assert_eq!(*located.stage.borrow(), TaskStage::Launching);
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
@@ -628,7 +637,8 @@ mod tests {
         let completed = view.tasks().completed_tasks;
         assert!(completed.iter().all(|task| task.statuses.len() == 1));
         assert_eq!(completed.len(), COMPLETED_BYTES_MAX / LARGE);
-        let is_known = |id: &str| view.locate(None, &id.into()).is_ok_and(|task| task.is_some());
+        let is_known =
+            |id: &str| view.locate(&anonymous(), None, &id.into()).is_ok_and(|task| task.is_some());
         assert!(is_known("39") && !is_known("0"));
     }
 
@@ -656,9 +666,9 @@ mod tests {
         let view = View::default();
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         put(&view, "g", TaskStage::Running, v1::TaskState::TaskRunning);
-        assert!(view.locate(None, &"t".into()).is_err());
-        let found = view.locate(Some(&"g".into()), &"t".into()).unwrap().unwrap();
+        assert!(view.locate(&anonymous(), None, &"t".into()).is_err());
+        let found = view.locate(&anonymous(), Some(&"g".into()), &"t".into()).unwrap().unwrap();
         assert_eq!(found.container, Some("c-g".into()));
-        assert!(view.locate(None, &"u".into()).unwrap().is_none());
+        assert!(view.locate(&anonymous(), None, &"u".into()).unwrap().is_none());
     }
 }

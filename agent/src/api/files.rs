@@ -8,13 +8,13 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mezzo_access::Caller;
+use mezzo_access::{Audited, Caller};
 use mezzo_agent_containerizer::sandbox::beneath::{Refused, is_beneath};
 use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
 use mezzo_agent_containerizer::sandbox::{SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
-use mezzo_authorization::Denied;
+use mezzo_authorization::{Action, Denied};
 use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
 use nix::fcntl::{OFlag, open};
@@ -103,7 +103,7 @@ impl Files {
         if !is_beneath(&request.path) {
             return Err(FileError::Path { path: request.path });
         }
-        let located = self.view.locate(framework.as_ref(), &task);
+        let located = self.view.locate(caller, framework.as_ref(), &task);
         let located = located.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let (directory, stage) = match located {
             Some(mut located) => {
@@ -121,7 +121,7 @@ impl Files {
                 (self.sandbox(&located)?, Some(located.stage))
             }
             None => {
-                let framework = framework.ok_or(FileError::NoTask { task: task.clone() })?;
+                let framework = framework.ok_or_else(|| unknown_task(caller, &task))?;
                 let executor = task.as_str().into();
                 let latest = self.find_authorized_run(caller, &framework, &executor, None)?;
                 (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
@@ -179,6 +179,7 @@ impl Files {
 
     /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access the run that was found. The
     /// caller is also checked if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
+    /// A denied caller that may not view the sandbox's tasks gets the same result as for an unknown executor.
     pub(super) fn find_authorized_run(
         &self,
         caller: &Caller,
@@ -190,8 +191,14 @@ impl Files {
         // A sandbox directory is named after its container.
         let name = sandbox.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());
         let container = name.map(ContainerId::from).or(container);
-        self.view.check_sandbox(caller, framework, executor, container.as_ref())?;
-        Ok(sandbox)
+        let Err(denied) = self.view.check_sandbox(caller, framework, executor, container.as_ref())
+        else {
+            return Ok(sandbox);
+        };
+        if self.view.seen_by(caller).sees_tasks_of(framework, denied.object.as_deref()) {
+            return Err(denied);
+        }
+        caller.check(Action::AccessSandboxes, None).map(|()| None)
     }
 
     /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
@@ -226,6 +233,15 @@ impl Files {
             std::fs::symlink_metadata(&path).is_ok_and(|facts| facts.is_dir()).then_some(path)
         })
     }
+}
+
+/// Returns the error for a request without a framework id whose task is unknown, or hidden from the caller.
+fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
+    let Err(denied) = caller.check(Action::AccessSandboxes, None) else {
+        return FileError::NoTask { task: task.clone() };
+    };
+    Audited::new(caller, format!("READ sandbox of '{task}'")).ended(&Err::<(), _>(&denied));
+    denied.into()
 }
 
 /// Opens the sandbox directory of an executor's run.
@@ -503,6 +519,34 @@ mod tests {
         let request = ReadFileRequest { framework_id: None, ..request("stdout") };
         let error = fixture.read(request).await.unwrap_err();
         assert_eq!(error.to_string(), "several frameworks have a task 't': set framework_id");
+    }
+
+    #[tokio::test]
+    async fn hidden_task_gives_same_error_as_unknown_task() {
+        async fn errors(fixture: &Fixture, acls: &str) -> Vec<String> {
+            let caller = Caller::new(None, Arc::new(acls.parse().unwrap()));
+            let without_framework = ReadFileRequest { framework_id: None, ..request("stdout") };
+            let mut errors = Vec::new();
+            for request in [request("stdout"), without_framework] {
+                errors.push(fixture.files.read(&caller, request).await.unwrap_err().to_string());
+            }
+            errors
+        }
+
+        let (empty, fixture) = (Fixture::new(), Fixture::new());
+        let rules = r#"[{"principals": {"type": "NONE"}, "users": {"values": ["bob"]}}]"#;
+        let hides_bob = format!(r#"{{"view_tasks": {rules}, "access_sandboxes": {rules}}}"#);
+        // The second framework makes the task id ambiguous.
+        for framework in ["f", "g"] {
+            let info = v1::FrameworkInfo { user: "bob".into(), ..Default::default() };
+            fixture.view.apply(ViewChange::Framework(framework.into(), Arc::new(info)));
+            fixture.put_of(framework, TaskStage::Running);
+            for acls in [r#"{"permissive": false}"#, hides_bob.as_str()] {
+                assert_eq!(errors(&fixture, acls).await, errors(&empty, acls).await, "{acls}");
+            }
+        }
+        let shows_bob = errors(&fixture, &format!(r#"{{"access_sandboxes": {rules}}}"#)).await;
+        assert!(shows_bob[0].contains("with users 'bob'"), "{shows_bob:?}");
     }
 
     /// Simulates an attack: a user launches a task with the id of an earlier task that ran as root, and then tries to

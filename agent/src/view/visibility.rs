@@ -10,7 +10,7 @@ use mezzo_types::{
     ContainerId, ExecutorId, FrameworkId, Resource, ResourceOperation, Resources, user_of,
 };
 
-use super::{Overview, State, View};
+use super::{Entry, Overview, State, View};
 use crate::meter::Metered;
 
 /// The agent's state, filtered to the parts that the ACLs let one API caller see.
@@ -116,6 +116,19 @@ impl Viewer<'_> {
 
     fn sees_task(&self, task: &v1::Task) -> bool {
         self.sees(Action::ViewTasks, &task.framework_id.value, task.user.as_deref())
+    }
+
+    /// Returns whether the caller may view the tasks of `framework` that run as `user`.
+    pub(crate) fn sees_tasks_of(&self, framework: &FrameworkId, user: Option<&str>) -> bool {
+        self.sees(Action::ViewTasks, framework.as_str(), user)
+    }
+
+    /// Returns whether the caller may view the task or access its sandbox.
+    pub(super) fn may_locate(&self, state: &State, entry: &Entry) -> bool {
+        let framework = &entry.task.framework_id;
+        let user = state.user_of(framework, &entry.executor_id(), entry.task.container.as_ref());
+        self.sees_tasks_of(framework, user.as_deref())
+            || self.caller.may(Action::AccessSandboxes, user.as_deref())
     }
 
     fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
