@@ -83,6 +83,7 @@ pub(super) struct Broadcaster {
 struct Listener {
     id: u64,
     principal: Option<String>,
+    encoding: Encoding,
     cut: Arc<Notify>,
 }
 
@@ -98,6 +99,7 @@ struct Batch {
     /// Sequence number of the first event.
     first: u64,
     cells: Vec<Arc<EventCell>>,
+    /// Total size of the events in all encodings that subscribers use.
     bytes: usize,
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
@@ -149,6 +151,15 @@ impl Broadcaster {
         self.listeners().len()
     }
 
+    /// Returns the encodings that at least one subscriber uses.
+    fn encodings(&self) -> Vec<Encoding> {
+        let listeners = self.listeners();
+        [Encoding::Protobuf, Encoding::Json]
+            .into_iter()
+            .filter(|encoding| listeners.iter().any(|listener| listener.encoding == *encoding))
+            .collect()
+    }
+
     fn keep(&self, batch: Batch) {
         let end = batch.end();
         let mut kept = self.kept();
@@ -196,14 +207,19 @@ impl View {
             let mut state = self.lock();
             (std::mem::take(&mut state.events), state.last_event + 1)
         };
+        // Read the encodings after taking the events. A subscriber that registers later starts from a snapshot that
+        // includes these events, so it never encodes them.
+        let encodings = self.hub.encodings();
         let mut first = end - cells.len() as u64;
         let mut rest = cells.as_slice();
         while !rest.is_empty() {
             // Take events for the next batch until it reaches the limit on count or size. The size of an event is the
-            // length of its protobuf encoding; the total also counts against `KEPT_BYTES`.
+            // total length of its encodings, which all stay in memory; the size also counts against `KEPT_BYTES`.
             let (mut count, mut bytes) = (0, 0);
             while count < rest.len().min(BATCH_EVENTS) && bytes < TAKEN_BYTES {
-                bytes += rest[count].record(Encoding::Protobuf).len();
+                for encoding in &encodings {
+                    bytes += rest[count].record(*encoding).len();
+                }
                 count += 1;
             }
             let (cells, later) = rest.split_at(count);
@@ -241,7 +257,8 @@ impl View {
         let id = self.hub.next_id.fetch_add(1, Ordering::Relaxed);
         let cut = Arc::new(Notify::new());
         let mut listeners = self.hub.listeners();
-        listeners.push_back(Listener { id, principal: caller.principal(), cut: Arc::clone(&cut) });
+        let principal = caller.principal();
+        listeners.push_back(Listener { id, principal, encoding, cut: Arc::clone(&cut) });
         if listeners.len() > self.hub.listeners_max
             && let Some(surplus) = take_surplus(&mut listeners)
         {

@@ -291,3 +291,20 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
         assert_eq!(watch.records().await.expect("goes on").len(), 1);
     }
 }
+
+/// Regression test: the limits counted only the protobuf encoding, although JSON can be six times as large.
+#[tokio::test]
+async fn json_subscriber_takes_events_by_their_json_size() {
+    let view = View::default();
+    view.apply(framework("f"));
+    let mut watch = view.watch(&anybody(), Encoding::Json);
+    for id in ["a", "b", "c"] {
+        let mut escaped = task("f", id, "a", TaskState::TaskRunning);
+        escaped.name = "\u{1}".repeat(50_000);
+        view.apply(ViewChange::Task(escaped));
+    }
+    view.pass().await;
+    for _ in 0..3 {
+        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+    }
+}
