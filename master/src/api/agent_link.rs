@@ -2,10 +2,11 @@
 
 use std::pin::Pin;
 
+use bytes::Bytes;
 use futures::stream::Stream;
 use mezzo_access::{Audited, Caller, may_log_refusal};
 use mezzo_authorization::Action;
-use mezzo_http_server::{Messages, send_messages};
+use mezzo_http_server::{Charge, Messages, for_same_connection, send_messages};
 use mezzo_proto::decoded_size;
 use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
@@ -15,7 +16,7 @@ use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::scheduler_grpc::unavailable;
-use super::{Context, MAX_MESSAGE_BYTES};
+use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::access::agent_keys::{AgentKeys, SharedKey};
 use crate::leader::handle::{Handle, LinkSender};
 use crate::leader::queue;
@@ -51,7 +52,7 @@ impl AgentLink for Api {
         let link = self.handle.link(caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
         let (reject, rejection) = oneshot::channel();
-        tokio::spawn(read(incoming, link.sender, principal.clone(), reject));
+        tokio::spawn(for_same_connection(read(incoming, link.sender, principal.clone(), reject)));
         let keys = self.agent_keys.clone();
         let outgoing = Outgoing { messages: link.messages, rejection, principal, keys, key: None };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
@@ -115,15 +116,25 @@ async fn read(
 async fn forward(messages: &mut Messages, sender: &LinkSender) -> Result<(), Status> {
     while let Some(bytes) = messages.message().await? {
         // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
-        let size = decoded_size::<AgentToMaster>(&bytes).map_err(|error| refusal(&error))?;
+        let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
-        // Decode from a `&[u8]`, which copies the fields. Decoding from `Bytes` would let a small field share the
-        // buffer and keep all of `bytes` in memory.
-        let decoded = AgentToMaster::decode(&bytes[..]);
-        let message = decoded.map_err(|error| refusal(&error.into()))?;
+        let message = decode(bytes).await?;
         sender.send(message, memory).await.map_err(unavailable)?;
     }
     Ok(())
+}
+
+/// Returns the memory that a message will take once it is decoded, in bytes.
+async fn measure(bytes: Bytes) -> Result<usize, Status> {
+    let parse = |bytes: Bytes| decoded_size::<AgentToMaster>(&bytes);
+    parse_message(bytes, Charge::default(), parse).await.map_err(|error| refusal(&error))
+}
+
+async fn decode(bytes: Bytes) -> Result<AgentToMaster, Status> {
+    // Decode from a `&[u8]`, which copies the fields. Decoding from `Bytes` would let a small field share the buffer
+    // and keep all of `bytes` in memory.
+    let parse = |bytes: Bytes| AgentToMaster::decode(&bytes[..]);
+    parse_message(bytes, Charge::default(), parse).await.map_err(|error| refusal(&error.into()))
 }
 
 /// Returns whether the error means that an agent's message was malformed, was too large, or took too long to arrive.
@@ -138,5 +149,35 @@ fn is_unreadable(status: &Status) -> bool {
 fn log_refusal(principal: Option<&str>, reason: &str, event: &str) {
     if may_log_refusal(principal, reason.len()) {
         tracing::warn!(principal, reason, "{event}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use mezzo_proto::internal::v1::{StatusUpdate, agent_to_master};
+
+    use super::*;
+
+    /// Large messages must not be parsed on the async runtime's threads, which also send the Raft heartbeats.
+    #[test]
+    fn parses_large_message_on_blocking_thread() {
+        let update = StatusUpdate { framework_id: "f".repeat(1 << 20), ..StatusUpdate::default() };
+        let message = Some(agent_to_master::Message::StatusUpdate(Box::new(update)));
+        let bytes = Bytes::from(AgentToMaster { message }.encode_to_vec());
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+        runtime.expect("a runtime").block_on(async {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let mut size = pin!(measure(bytes.clone()));
+            let mut decoded = pin!(decode(bytes.clone()));
+            assert!(futures::poll!(size.as_mut()).is_pending());
+            assert!(futures::poll!(decoded.as_mut()).is_pending());
+            drop(release);
+            occupied.await.expect("ends");
+            assert!(size.await.expect("valid") >= 1 << 20);
+            assert_eq!(decoded.await.expect("valid").encode_to_vec(), bytes);
+        });
     }
 }
