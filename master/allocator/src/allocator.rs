@@ -83,6 +83,9 @@ pub trait Allocator: Send {
     /// every guarantee. Existing allocations are not revoked.
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota);
 
+    /// Returns the consumption of a top-level role, including its offers. Empty if the role has no quota.
+    fn quota_consumption(&self, role: &str) -> Quantities;
+
     /// Records an *awaited* agent: an agent that is known from before a failover and has not reregistered yet. Its
     /// reservations and the resources charged to it count towards quotas until the agent is added or removed.
     fn await_agent(&mut self, agent: &AgentId, total: Resources);

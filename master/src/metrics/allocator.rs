@@ -9,7 +9,7 @@ use mezzo_master_allocator::{
     Quota, Subject, Violation,
 };
 use mezzo_telemetry::{Counter, Metrics, Timer};
-use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
+use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources};
 
 /// Allocator wrapper that measures how long each allocation run takes, and how long after its due time the run starts.
 pub(crate) struct TimedAllocator {
@@ -101,6 +101,10 @@ impl Allocator for TimedAllocator {
 
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota) {
         self.inner.set_quota(now, role, quota);
+    }
+
+    fn quota_consumption(&self, role: &str) -> Quantities {
+        self.inner.quota_consumption(role)
     }
 
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {

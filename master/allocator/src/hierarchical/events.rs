@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{
-    AgentId, Conversion, ConversionError, FrameworkId, Now, Resources, top_level_role,
+    AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources, top_level_role,
 };
 
 use super::HierarchicalAllocator;
@@ -180,6 +180,11 @@ impl Allocator for HierarchicalAllocator {
         }
         self.work_queue.add_all();
         self.schedule(now);
+    }
+
+    fn quota_consumption(&self, role: &str) -> Quantities {
+        let consumed = self.tree.top(role).and_then(|node| self.quotas.consumed(node));
+        consumed.map(Quantities::from).unwrap_or_default()
     }
 
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {

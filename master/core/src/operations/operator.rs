@@ -73,9 +73,13 @@ impl Master {
         agent.total_after(&steps).map_err(|error| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {error}"))
         })?;
+        let limited_roles = self.check_quota_limits(principal, &operation)?;
         self.free(now, id, &steps).map_err(|message| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
+        for role in &limited_roles {
+            self.rescind_above_limit(now, role);
+        }
         let Some((placement, message)) = self.begin_operation(None, id, None, &operation) else {
             return Err(Refusal::Conflict(format!(
                 "cannot apply the operation: agent '{id}' has been removed"

@@ -1,5 +1,7 @@
 //! Quota limits and guarantees of roles.
 
+mod reservations;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_master_allocator::Quota;

@@ -1,6 +1,7 @@
 //! Reservations and volumes, from an ACCEPT or operator call to the acknowledged terminal status.
 
 mod limits;
+mod quota;
 
 use std::time::Duration;
 
