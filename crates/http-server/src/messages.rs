@@ -17,7 +17,8 @@ use tonic::Status;
 use crate::connection_limiter::lock;
 use crate::frames::{Arrived, PREFIX_BYTES};
 
-/// Size limit of requests to the reflection and health services, which tonic reads itself. They contain only a name.
+/// Size limit of requests that contain little more than names or ids, such as those to the reflection and health
+/// services. tonic reads and decodes them itself.
 pub const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// A request body that was moved into the request's extensions, so that the handler can read the body instead of tonic.

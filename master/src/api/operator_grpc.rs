@@ -2,12 +2,12 @@
 
 use mezzo_access::{Audited, Caller};
 use mezzo_master_core::Answer;
+use mezzo_proto::json;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{
     Call, Event, IssueAgentTokenRequest, IssueAgentTokenResponse, KillTaskRequest,
     KillTaskResponse, Response as OperatorResponse, SubscribeRequest,
 };
-use mezzo_proto::{json, v1};
 use mezzo_types::{FrameworkId, TaskId};
 use tonic::{Request, Response, Status};
 
@@ -68,10 +68,7 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        // Truncate the task id before converting it to JSON, because escaping can make a huge id six times as long. The
-        // audit log would keep only the beginning anyway.
-        let logged = v1::TaskId { value: task.value.chars().take(1000).collect() };
-        let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&logged)));
+        let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
         let (task, policy) = (TaskId::from(&task), request.kill_policy);
         let audited = async move {

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use http::{Request, Response};
 use mezzo_access::Caller;
-use mezzo_http_server::{AnswerMemory, Budget, send_messages};
+use mezzo_http_server::{AnswerMemory, Budget, SMALL_MESSAGE_BYTES, send_messages};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
 use mezzo_proto::v1::master::{Call, SubscribeRequest};
@@ -72,8 +72,9 @@ pub(crate) struct OperatorService {
 
 impl OperatorService {
     pub(crate) fn new(context: Context) -> Self {
+        // tonic decodes the requests of the other methods on the async runtime's threads. They contain little more than ids.
         let others = OperatorServer::new(Api::new(context.clone()))
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_decoding_message_size(SMALL_MESSAGE_BYTES)
             .max_encoding_message_size(usize::MAX);
         Self { context, others }
     }
@@ -116,7 +117,7 @@ where
             SUBSCRIBE => async move {
                 let codec = CheckedCodec::<Encoded, SubscribeRequest>::default();
                 let mut grpc = Grpc::new(codec)
-                    .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
+                    .apply_max_message_size_config(Some(SMALL_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.server_streaming(Subscribe(context), request).await)
             }
             .boxed(),

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1;
+use mezzo_proto::v1::master::KillTaskRequest;
+use mezzo_proto::v1::master::operator_client::OperatorClient;
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, ConnectResponse, call, event};
 use mezzo_tests::{Cluster, Daemon, Options};
@@ -214,4 +216,15 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     drop(channel);
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
+}
+
+/// The master decodes this request on a thread of the async runtime, so the request must be small.
+#[tokio::test]
+async fn rejects_large_kill_task_request() {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let mut client = OperatorClient::new(channel(cluster.address()).await);
+    let task_id = Some(v1::TaskId { value: "t".repeat(8192) });
+    let request = KillTaskRequest { task_id, ..KillTaskRequest::default() };
+    let status = client.kill_task(request).await.expect_err("the request should be rejected");
+    assert_eq!(status.code(), Code::OutOfRange, "{status}");
 }
