@@ -1,5 +1,6 @@
 //! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a principal without
-//! permissions, and as a principal with all permissions. The results must match the tables in `docs/security.md`.
+//! permissions, and as a principal with all permissions. The results must match the tables in
+//! `docs/endpoint-access.md`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -137,7 +138,7 @@ impl Fixture {
     }
 
     /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
-    /// outcomes as a row of the access table in `docs/security.md`.
+    /// outcomes as a row of the access table in `docs/endpoint-access.md`.
     fn row(&self, shown: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
         self.row_at(self.masters.address(0), shown, method, path, kind, body)
     }
@@ -332,8 +333,8 @@ fn framed(message: &impl Message) -> Vec<u8> {
     [&[0], &length[..], &bytes].concat()
 }
 
-/// Calls each master endpoint and returns the rows of the access table in `docs/security.md`. Read-only calls run
-/// first, because the mutating calls would change their results.
+/// Calls each master endpoint and returns the rows of the access table in `docs/endpoint-access.md`. Read-only calls
+/// run first, because the mutating calls would change their results.
 fn table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
@@ -437,7 +438,7 @@ fn table(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Calls each agent endpoint and returns the rows of the access table in `docs/security.md`.
+/// Calls each agent endpoint and returns the rows of the access table in `docs/endpoint-access.md`.
 fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
@@ -530,9 +531,9 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Compares `table` with the table in this section of `docs/security.md`.
+/// Compares `table` with the table in this section of `docs/endpoint-access.md`.
 fn assert_documented(section: &str, table: &[String]) {
-    let page = include_str!("../../docs/security.md");
+    let page = include_str!("../../docs/endpoint-access.md");
     let (_, text) =
         page.split_once(&format!("## {section}\n")).expect("the page should have this section");
     let text = text.split("\n## ").next().unwrap_or_default();
@@ -540,7 +541,7 @@ fn assert_documented(section: &str, table: &[String]) {
     assert_eq!(
         rows,
         table,
-        "the table in the section '{section}' of docs/security.md is outdated; it should be:\n{}",
+        "the table in the section '{section}' of docs/endpoint-access.md is outdated; it should be:\n{}",
         table.join("\n")
     );
 }
@@ -551,8 +552,8 @@ fn endpoint_access_matches_documented_tables() {
     // Test the agent's endpoints first, because some of the calls to the master shut the agent down.
     let of_agent = table_of_agent(&fixture);
     let table = table(&fixture);
-    assert_documented("Access to master endpoints", &table);
-    assert_documented("Access to agent endpoints", &of_agent);
+    assert_documented("Master", &table);
+    assert_documented("Agent", &of_agent);
 
     let state = |who| {
         request_to(fixture.masters.address(0), "GET", "/state", &[("Authorization", who)], b"")
