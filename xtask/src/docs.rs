@@ -6,10 +6,12 @@
 //! - `samples`: runs the commands of the README and of some guides.
 //! - `alerts`: checks the alert rules with promtool.
 //! - `reference`: generates the reference pages from the code.
+//! - `metrics`: generates the list of metrics and checks it against the tutorial's cluster.
 //! - `links`: checks links and anchors in the built site.
 
 mod alerts;
 mod links;
+mod metrics;
 mod reference;
 mod samples;
 mod tutorial;
@@ -20,6 +22,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use self::metrics::{AGENT, Catalog, MASTER};
 use crate::{cargo, host, prebuilt};
 
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -48,8 +51,8 @@ pub fn run(options: &Options) -> Result<()> {
 /// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
 ///
 /// # Errors
-/// When a page is not listed, a link is broken, or the tutorial, the samples or the alert rules do not match the binaries.
-/// Also when promtool rejects the alert rules.
+/// When a page is not listed, a link is broken, or the tutorial, the samples, the metric catalogs or the alert rules do
+/// not match the binaries. Also when promtool rejects the alert rules.
 pub fn build(binaries: &Path) -> Result<()> {
     // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's root, because the site
     // has the layout of the whole repository.
@@ -84,25 +87,27 @@ pub fn build(binaries: &Path) -> Result<()> {
 }
 
 /// Generates the text to append to each reference page. As root, also runs the commands in the tutorial and the guides.
-/// The list of metrics is scraped from the tutorial's cluster.
 fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
-    let mut pages = vec![
+    let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
+    let metrics = format!("\n## Master\n{}\n## Agent\n{}", master.table(), agent.table());
+    check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
+    let pages = [
         ("commands", reference::commands(&binaries.join("mezzo"), &[])?),
         ("calls", reference::calls()?),
         ("reasons", reference::reasons()?),
         ("permissions", reference::permissions()?),
+        ("metrics", metrics),
     ];
     if nix::unistd::geteuid().is_root() {
         host::prepare_tutorial()?;
         let scrapes =
             tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
-        let metrics = reference::metrics(&scrapes);
-        check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
-        pages.push(("metrics", metrics));
+        master.check(&scrapes.master).with_context(|| format!("{MASTER} is out of date"))?;
+        agent.check(&scrapes.agent).with_context(|| format!("{AGENT} is out of date"))?;
         samples::run(binaries)?;
     } else {
         eprintln!(
-            "warning: skipping the tutorial, the samples and the list of metrics, which need root"
+            "warning: skipping the tutorial, the samples and the check of the metrics, which need root"
         );
     }
     let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));

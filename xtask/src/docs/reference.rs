@@ -1,13 +1,11 @@
 //! Generates the Markdown that is appended to the pages in `docs/reference/`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use super::read_source;
-use super::tutorial::Scrapes;
 use crate::cargo;
 
 /// Title of each API, and its files in `proto/mezzo/v1`.
@@ -97,51 +95,6 @@ fn block<'a>(source: &'a str, opening: &str) -> Result<Vec<&'a str>> {
     Ok(rest.lines().map(str::trim).take_while(|line| *line != "}").collect())
 }
 
-/// Returns the tables of the master's and the agent's metrics.
-pub fn metrics(scrapes: &Scrapes) -> String {
-    let (master, agent) = (metric_table(&scrapes.master), metric_table(&scrapes.agent));
-    format!("\n## Master\n{master}\n## Agent\n{agent}")
-}
-
-#[derive(Default)]
-struct Metric<'a> {
-    kind: &'a str,
-    mesos_name: &'a str,
-    labels: BTreeSet<&'a str>,
-}
-
-/// Returns a table of the metrics in concatenated responses of `/metrics`.
-fn metric_table(scrapes: &str) -> String {
-    let mut metrics = BTreeMap::<&str, Metric<'_>>::new();
-    let mut current = "";
-    for line in scrapes.lines() {
-        match Vec::from_iter(line.split(' '))[..] {
-            // For a metric without labels, Mezzo puts the metric's Mesos name, such as `master/elected`, in the HELP
-            // line.
-            ["#", "HELP", name, help] if help.contains('/') => {
-                metrics.entry(name).or_default().mesos_name = help;
-            }
-            ["#", "TYPE", name, kind] => {
-                metrics.entry(name).or_default().kind = kind;
-                current = name;
-            }
-            _ => {
-                let Some((_, labels)) = line.split_once('{') else { continue };
-                let names = labels.split("\",").filter_map(|label| Some(label.split_once('=')?.0));
-                metrics.entry(current).or_default().labels.extend(names);
-            }
-        }
-    }
-    let mut table =
-        String::from("| Name | Type | Labels | In `/metrics/snapshot` |\n|---|---|---|---|\n");
-    for (name, Metric { kind, mesos_name, labels }) in metrics {
-        let suffix = if kind == "counter" { "_total" } else { "" };
-        let labels = Vec::from_iter(labels).join(", ");
-        table += &format!("| `{name}{suffix}` | {kind} | {labels} | {mesos_name} |\n");
-    }
-    table
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -156,12 +109,5 @@ mod tests {
     fn lists_enum_values_with_their_comments() {
         let table = enum_table("enum E {\n // a = b\n // c\n A = 1;\n B = 2;\n}\nC = 3;", "E");
         assert!(table.unwrap().ends_with("|\n| `A` | a = b c |\n| `B` |  |\n"));
-    }
-
-    #[test]
-    fn lists_each_metric_once_with_its_labels() {
-        let scrape = "# HELP a m/a\n# TYPE a counter\na_total{y=\"1 2\",x=\"3\"} 4\n# EOF\n";
-        let table = metric_table(&scrape.repeat(2));
-        assert!(table.ends_with("---|\n| `a_total` | counter | x, y | m/a |\n"), "{table}");
     }
 }

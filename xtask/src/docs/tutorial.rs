@@ -24,12 +24,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Commands that run only once, because they change the cluster. All other commands are retried until their output
 /// matches the page.
 const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
+/// Runs after the commands of the page, so that the cluster also exports the metrics of a quota.
+const SET_QUOTA: Step<'static> =
+    Step { command: "mezzo quota set eng --guarantee cpus:0.1 --limit cpus:1", expected: "" };
 
-/// The responses of `/metrics` after each command, concatenated. Some metrics exist only while a task runs.
+/// A daemon's metrics after each command, concatenated. Some metrics exist only while a task runs.
+#[derive(Default)]
+pub struct Scrape {
+    /// Responses of `/metrics`.
+    pub prometheus: String,
+    /// Responses of `/metrics/snapshot`.
+    pub snapshot: String,
+}
+
+/// The metrics of the tutorial's cluster.
 #[derive(Default)]
 pub struct Scrapes {
-    pub master: String,
-    pub agent: String,
+    pub master: Scrape,
+    pub agent: Scrape,
 }
 
 /// Runs the tutorial with the `mezzo` in the directory `binaries`. Needs root.
@@ -61,15 +73,15 @@ fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
     ensure!(start.command == "mezzo dev", "the first command must be `mezzo dev`");
     let _cluster = Cluster::dev(binaries, start, &[])?;
 
-    let scrape = |port: u16| {
-        let accept = "Accept: application/openmetrics-text";
-        shell(binaries, &format!("curl -fsS -H '{accept}' 127.0.0.1:{port}/metrics"))
-    };
     let mut scrapes = Scrapes::default();
-    for step in steps {
+    for step in steps.iter().chain([&SET_QUOTA]) {
         step.run(binaries, "")?;
-        scrapes.master += &scrape(5050)?;
-        scrapes.agent += &scrape(5051)?;
+        for (scrape, port) in [(&mut scrapes.master, 5050), (&mut scrapes.agent, 5051)] {
+            let url = format!("127.0.0.1:{port}/metrics");
+            let accept = "Accept: application/openmetrics-text";
+            scrape.prometheus += &shell(binaries, &format!("curl -fsS -H '{accept}' {url}"))?;
+            scrape.snapshot += &shell(binaries, &format!("curl -fsS {url}/snapshot"))?;
+        }
     }
     Ok(scrapes)
 }
@@ -117,7 +129,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
 }
 
 /// Returns whether `line` matches `pattern`. Runs of spaces count as one space, and `…` matches any text.
-fn matches(pattern: &str, line: &str) -> bool {
+pub(super) fn matches(pattern: &str, line: &str) -> bool {
     // Surround the pattern and the line with line breaks, so that the pattern must match the whole line.
     let normalize =
         |text: &str| format!("\n{}\n", Vec::from_iter(text.split_whitespace()).join(" "));
