@@ -42,9 +42,9 @@ impl Work {
     /// The workload failed.
     pub fn nanoseconds(&mut self, events: u32) -> Result<f64> {
         let commands = self.commands.as_mut().context("the workload has ended")?;
-        writeln!(commands, "{events}").context("cannot write to the workload")?;
+        writeln!(commands, "{events}").context("cannot write to the workload process")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from the workload")?;
+        self.answers.read_line(&mut line).context("cannot read from the workload process")?;
         line.trim().parse().with_context(|| format!("the workload failed with output {line:?}"))
     }
 }

@@ -1,7 +1,7 @@
 //! The masters' replicated log. It delivers payloads to all nodes in the same order, and never revokes a
 //! delivered payload.
 //!
-//! [`Log::start`] (one node) and [`Log::start_with`] (1, 3 or 5 nodes) run raft on a dedicated thread. The log uses the
+//! [`Log::start`] (one node) and [`Log::start_with`] (up to 7 nodes) run raft on a dedicated thread. The log uses the
 //! column families [`FAMILIES`] of a [`mezzo_store::Store`] that it shares with the *application*, the state machine
 //! that uses the log. Propose through [`Log`] and receive [`LogEvent`]s from [`Events`].
 //! A [`Transport`], such as [`grpc`], connects the nodes. The crate's README has the full contract.

@@ -100,7 +100,8 @@ pub fn output(fixture: &Fixture) -> String {
     fs::read_to_string(fixture.path("stderr")).expect("output")
 }
 
-/// Starts a container with all namespaces that runs as user `nobody`, and creates the output file. Returns the pid of init.
+/// Starts a container that has all namespaces and runs as user `nobody`. Creates the output file, and returns the pid
+/// of init.
 pub fn container(fixture: &Fixture) -> i32 {
     let open = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), open).expect("mode");
