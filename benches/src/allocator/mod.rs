@@ -360,8 +360,8 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             idle = fixture.cycle_now().1;
         }
         let note = format!(
-            "{made} offers in one allocation cycle over {roles} agents and {roles} roles with a quota each, median \
-             of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
+            "{made} offers made in one allocation cycle over {roles} agents and {roles} roles, each role with a \
+             quota; median of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );

@@ -79,9 +79,9 @@ async fn on(
         baseline: None,
         conditions,
         note: format!(
-            "time to run {tasks} `true` tasks on a real agent (first ACCEPT to last TASK_FINISHED) with TLS, client \
-             certificates, ACLs, confinement and seccomp, divided by the time without them; median of {rounds} \
-             rounds, each of which measures both cases; {:.2} ms per task with them, {:.2} ms without",
+            "slowdown from TLS, client certificates, ACLs, confinement and seccomp; workload: {tasks} `true` tasks on \
+             a real agent, timed from the first ACCEPT to the last TASK_FINISHED; median of {rounds} rounds, each of \
+             which measures both cases; {:.2} ms per task with these features, {:.2} ms without",
             median(&with) / tasks as f64 * 1e3,
             median(&without) / tasks as f64 * 1e3,
         ),

@@ -64,8 +64,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             baseline: None,
             conditions,
             note: format!(
-                "time for {} tasks of {FRAMEWORKS} frameworks from the first ACCEPT to the last TASK_FINISHED on {} \
-                 simulated agents, with {} pollers of GET_STATE, {how}, divided by the time without pollers; median \
+                "slowdown from clients that poll GET_STATE; workload: {} tasks of {FRAMEWORKS} frameworks on {} \
+                 simulated agents, timed from the first ACCEPT to the last TASK_FINISHED; {} pollers, {how}; median \
                  of {} rounds, each of which measures both cases; {:.0} tasks/s with pollers, {:.0} tasks/s without; \
                  {:.0} GET_STATE responses/s",
                 size.tasks,

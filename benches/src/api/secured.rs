@@ -104,7 +104,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
             "api/secured-launches",
             Some(Goal::AtMost(1.1)),
             format!(
-                "{tasks} tasks of {FRAMEWORKS} frameworks from the first ACCEPT to the last TASK_FINISHED on {agents} simulated agents"
+                "{tasks} tasks of {FRAMEWORKS} frameworks on {agents} simulated agents, timed from the first ACCEPT \
+                 to the last TASK_FINISHED"
             ),
         ),
         (
@@ -122,8 +123,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "time for {what}, with TLS, client certificates and ACLs, divided by the time without them; median of \
-             {count} rounds, each of which measures both cases"
+            "slowdown from TLS, client certificates and ACLs; workload: {what}; median of {count} rounds, each of \
+             which measures both cases"
         ),
     };
     Ok(rounds.into_iter().zip(rows).map(row).collect())

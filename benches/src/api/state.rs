@@ -121,8 +121,8 @@ fn path_row(
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "median of {reads} reads of {path}, {} bytes, on the cluster of api/state; the first read, before the \
-             master has cached the encoded data, takes {:.1} ms",
+            "median of {reads} reads of {path} ({} bytes) on the cluster of api/state; the first read takes {:.1} ms, \
+             because the master has not cached the encoded data yet",
             warm.bytes,
             warm.whole.as_secs_f64() * 1e3,
         ),
@@ -204,9 +204,9 @@ impl Read<'_> {
                 goal,
                 baseline(),
                 format!(
-                    "median of {reads} reads of GET_STATE, {kind}, {tasks} tasks, over loopback, from connecting \
-                     to the last byte; {spent_ms:.1} ms of master CPU time per read; baseline: sending the same \
-                     number of bytes between two threads over loopback"
+                    "median of {reads} reads of GET_STATE as {kind} with {tasks} tasks; each read uses loopback and \
+                     is timed from connecting to the last byte; {spent_ms:.1} ms of master CPU time per read; \
+                     baseline: sending the same number of bytes between two threads over loopback"
                 ),
             ),
             row(

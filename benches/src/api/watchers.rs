@@ -102,11 +102,11 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions,
         note: format!(
-            "99th percentile of the time from an agent creating an update until an event subscriber reads it; {} \
+            "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile; {} \
              subscribers, {:.0} tasks/s with {UPDATES_PER_TASK} updates each; median {:.3} ms, longest {:.3} ms; {} \
-             updates were timed (only TASK_STARTING and TASK_FINISHED, because the agent holds back TASK_RUNNING \
-             until TASK_STARTING is acknowledged) by the {decoding} subscribers that decode events; each of them \
-             receives {:.0} events/s; {:.1} MiB/s to all subscribers; the master's CPU use in cores: {:.2}",
+             updates were timed by the {decoding} subscribers that decode events; each of these subscribers receives \
+             {:.0} events/s; TASK_RUNNING is not timed, because the agent holds it back until TASK_STARTING is \
+             acknowledged; {:.1} MiB/s to all subscribers; the master's CPU use in cores: {:.2}",
             size.watchers,
             (after.ended - before.ended) as f64 / seconds,
             lags.quantile_ms(0.5),

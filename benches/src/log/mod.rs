@@ -139,8 +139,8 @@ fn one_by_one(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}; commit time divided by the floor's, median of {rounds} rounds of {count} entries of {BYTES} \
-                 bytes, one at a time; time from proposal to commit {ours}; floor {floor}"
+                "{note}; commit time divided by the floor's, median of {rounds} rounds; each round commits {count} \
+                 entries of {BYTES} bytes, one at a time; time from proposal to commit: Mezzo {ours}; floor {floor}"
             ),
         });
     };
@@ -150,8 +150,8 @@ fn one_by_one(
         2.0,
         &ours_of_three,
         &group,
-        "three nodes; floor: three C processes that append and sync, connected by loopback TCP, waiting for a \
-         majority",
+        "three nodes; floor: three C processes, connected by loopback TCP, that append and sync each entry and wait \
+         for a majority",
     );
     Ok(())
 }
@@ -221,9 +221,9 @@ fn placements(size: &Size, three: &mut Group, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "task placements (records of which agent runs a task) accepted by a master's state machine and committed \
-             by three nodes, over {seconds} s: {rate:.0} entries/s, each an ACCEPT of {TASKS} tasks, \
-             {PLACEMENT_WINDOW} entries in flight; excludes the messages to agents and frameworks"
+            "task placements per second, over {seconds} s; a placement records which agent runs a task; a master's \
+             state machine accepts the placements, and three nodes commit them; {rate:.0} entries/s, each an ACCEPT \
+             of {TASKS} tasks; {PLACEMENT_WINDOW} entries in flight; excludes the messages to agents and frameworks"
         ),
     });
     Ok(())
