@@ -53,8 +53,8 @@ impl ExecutorCalls {
     /// Wait for its acknowledgement before the executor exits.
     ///
     /// # Errors
-    /// [`CallError`] if the agent refuses the update (it is not resent), the subscription has
-    /// ended, or 65536 updates are unacknowledged.
+    /// Returns a [`CallError`] if the agent refuses the update, the subscription has ended, or
+    /// 65536 updates are unacknowledged. A refused update is not resent.
     pub async fn update(&self, mut status: v1::TaskStatus) -> Result<(), CallError> {
         status.uuid = Some(Uuid::new_v4().into_bytes().to_vec().into());
         status.timestamp = Some(now());
@@ -79,7 +79,8 @@ impl ExecutorCalls {
     /// Sends data to the framework's scheduler. Delivery is not guaranteed.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// Returns a [`CallError`] if the agent refuses the call, the connection is lost, or the
+    /// subscription has ended.
     pub async fn message(&self, data: Vec<u8>) -> Result<(), CallError> {
         let call = Call {
             message: Some(call::Message { data: data.into() }),

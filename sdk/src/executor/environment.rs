@@ -56,7 +56,8 @@ impl Environment {
     /// Reads the variables of the process.
     ///
     /// # Errors
-    /// [`EnvironmentError`] names the variable.
+    /// Returns an [`EnvironmentError`] if a variable is missing or invalid. The error names the
+    /// variable.
     pub fn read() -> Result<Self, EnvironmentError> {
         Environment::from(|name| std::env::var(name).ok())
     }

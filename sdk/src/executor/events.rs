@@ -20,8 +20,8 @@ impl ExecutorEvents {
     /// Returns the next event. Cancel-safe.
     ///
     /// # Errors
-    /// [`Ended`] if the subscription has ended permanently; the executor should then exit. Every
-    /// later call returns the same error.
+    /// Returns [`Ended`] if the subscription has ended permanently; the executor should then exit.
+    /// Every later call returns the same error.
     pub async fn next(&mut self) -> Result<ExecutorEvent, Ended> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());

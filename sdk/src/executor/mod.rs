@@ -60,7 +60,7 @@ impl Executor {
     /// Configures the executor from the environment variables that the agent set.
     ///
     /// # Errors
-    /// [`EnvironmentError`] if a variable is missing or invalid.
+    /// Returns an [`EnvironmentError`] if a variable is missing or invalid.
     pub fn from_env() -> Result<Self, EnvironmentError> {
         Environment::read().map(Executor::new)
     }
@@ -90,7 +90,9 @@ impl Executor {
     /// Connects and subscribes. The first event is `Subscribed`.
     ///
     /// # Errors
-    /// [`ConnectError`]. Temporary errors are first retried; see [`patience`](Self::patience).
+    /// Returns a [`ConnectError`] if the agent's address is invalid, or if the agent is unreachable
+    /// or refuses the subscription. Temporary errors are retried first; see
+    /// [`patience`](Self::patience).
     pub async fn start(self) -> Result<(ExecutorCalls, ExecutorEvents), ConnectError> {
         let Environment { agent, framework_id, executor_id, token, .. } = self.environment.clone();
         let detector = Detector::parse(ServerKind::Agent, &agent)?;

@@ -35,8 +35,8 @@ impl FileReader {
     /// Returns the next chunk, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_lost` if the connection broke. To resume, read again from the last
-    /// offset.
+    /// Returns an [`OperatorError`] if the stream fails. [`is_lost`](OperatorError::is_lost) is
+    /// true if the connection broke. To resume, read the file again from the last offset.
     pub async fn next(&mut self) -> Result<Option<FileChunk>, OperatorError> {
         self.chunks.message().await.map_err(|status| read_error(&self.address, status))
     }

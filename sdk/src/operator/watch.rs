@@ -81,8 +81,8 @@ impl ClusterEvents {
     /// Returns the next event, or `None` when the master closes the stream. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_lost` if the connection broke or five heartbeats were missed.
-    /// Subscribe again in that case.
+    /// Returns an [`OperatorError`] if the stream fails. [`is_lost`](OperatorError::is_lost) is
+    /// true if the connection broke or five heartbeats were missed. Subscribe again in that case.
     pub async fn next(&mut self) -> Result<Option<ClusterEvent>, OperatorError> {
         loop {
             let deadline = self.watchdog.deadline();

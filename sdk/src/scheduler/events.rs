@@ -60,8 +60,8 @@ impl Events {
     /// update. Cancel-safe: dropping the future loses no event and no acknowledgement.
     ///
     /// # Errors
-    /// [`Ended`] if the subscription has ended permanently. Every later call returns the same
-    /// error.
+    /// Returns [`Ended`] if the subscription has ended permanently. Every later call returns the
+    /// same error.
     pub async fn next(&mut self) -> Result<Event, Ended> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
@@ -118,7 +118,9 @@ impl Events {
     /// pending.
     ///
     /// # Errors
-    /// [`CallError`]. The framework's next scheduler then receives the update again.
+    /// Returns a [`CallError`] if the master refuses the acknowledgement, the connection is lost,
+    /// or the subscription has ended. The framework's next scheduler then receives the update
+    /// again.
     pub async fn settle(&mut self) -> Result<(), CallError> {
         if let Some(call) = &self.pending_ack {
             self.calls.call(call.clone()).await?;

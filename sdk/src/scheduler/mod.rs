@@ -81,7 +81,7 @@ impl Scheduler {
     /// Subscribes with the default settings. See [`new`](Self::new) for the syntax of `master`.
     ///
     /// # Errors
-    /// See [`Scheduler::start`].
+    /// Returns the same errors as [`Scheduler::start`].
     pub async fn connect(
         master: &str,
         framework: impl Into<v1::FrameworkInfo>,
@@ -179,7 +179,9 @@ impl Scheduler {
     /// Connects and subscribes. The first event is `Subscribed`.
     ///
     /// # Errors
-    /// [`ConnectError`]. Temporary errors are first retried; see [`patience`](Self::patience).
+    /// Returns a [`ConnectError`] if the master's address is invalid, or if the master is
+    /// unreachable or refuses the subscription. Temporary errors are retried first; see
+    /// [`patience`](Self::patience).
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
         let mut finder = Finder::new(detector.with_identity(self.identity), self.transport);

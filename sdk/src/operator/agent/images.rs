@@ -14,7 +14,7 @@ impl Agent {
     /// Returns the images that the agent has.
     ///
     /// # Errors
-    /// [`OperatorError`].
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
     pub async fn images(&self) -> Result<Vec<StoredImage>, OperatorError> {
         let answer = self.image_store("ListImages")?.list(ListImagesRequest {}).await;
         Ok(answer.map_err(|status| self.failed("ListImages", status))?.into_inner().images)
@@ -24,7 +24,8 @@ impl Agent {
     /// human-readable status message about twice a second. Dropping the future cancels the pull.
     ///
     /// # Errors
-    /// [`OperatorError`] with the reason why the agent could not pull the image.
+    /// Returns an [`OperatorError`] if the agent cannot pull the image or the connection is lost.
+    /// The error gives the reason.
     pub async fn pull_image(
         &self,
         name: &str,
@@ -46,7 +47,8 @@ impl Agent {
     /// Removes an image that no container uses.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if the agent does not have the image.
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
+    /// [`is_not_found`](OperatorError::is_not_found) is true if the agent does not have the image.
     pub async fn remove_image(&self, name: &str) -> Result<(), OperatorError> {
         let answer =
             self.image_store("RemoveImage")?.remove(ImageRequest { name: name.to_owned() }).await;
@@ -57,7 +59,7 @@ impl Agent {
     /// [`prune_images`](Self::prune_images).
     ///
     /// # Errors
-    /// [`OperatorError`].
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
     pub async fn remove_unused_images(
         &self,
         excluded: Vec<String>,

@@ -37,7 +37,7 @@ impl Agent {
     /// that responds is used.
     ///
     /// # Errors
-    /// [`ConnectError`] if the address is malformed or no agent responds.
+    /// Returns a [`ConnectError`] if the address is malformed or no agent responds.
     pub async fn connect(address: &str) -> Result<Self, ConnectError> {
         Agent::connect_over(Transport::Grpc, address).await
     }
@@ -45,7 +45,7 @@ impl Agent {
     /// Like [`connect`](Self::connect), but over the given transport.
     ///
     /// # Errors
-    /// See [`connect`](Self::connect).
+    /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_over(transport: Transport, address: &str) -> Result<Self, ConnectError> {
         Agent::connect_as(Identity::default(), transport, address).await
     }
@@ -57,7 +57,7 @@ impl Agent {
     /// credential that masters accept; use [`Master::agent`](crate::Master::agent) instead.
     ///
     /// # Errors
-    /// See [`connect`](Self::connect).
+    /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_as(
         identity: impl Into<Identity>,
         transport: Transport,
@@ -104,7 +104,7 @@ impl Agent {
     /// Sends any non-streaming call.
     ///
     /// # Errors
-    /// [`OperatorError`].
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
     pub async fn invoke(&self, call: Call) -> Result<Response, OperatorError> {
         let name = call
             .r#type
@@ -124,7 +124,9 @@ impl Agent {
     /// says which counters are unavailable. A Mezzo extension that requires gRPC.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if the given task is not running on this agent.
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
+    /// [`is_not_found`](OperatorError::is_not_found) is true if the given task is not running on
+    /// this agent.
     pub async fn statistics(
         &self,
         only: Option<(v1::FrameworkId, v1::TaskId)>,
@@ -139,7 +141,8 @@ impl Agent {
     /// [`read_piece`](Self::read_piece).
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if there is no such task or file.
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
+    /// [`is_not_found`](OperatorError::is_not_found) is true if there is no such task or file.
     pub async fn read_file(&self, request: FileRequest) -> Result<FileReader, OperatorError> {
         let request = ReadFileRequest {
             framework_id: Some(request.framework_id),

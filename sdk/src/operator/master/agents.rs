@@ -23,7 +23,9 @@ impl Master {
     /// ([`OperatorError::is_unauthenticated`]).
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if the agent is not connected to the leading master.
+    /// Returns an [`OperatorError`] if the request for a token or the connection to the agent
+    /// fails. [`is_not_found`](OperatorError::is_not_found) is true if the agent is not connected
+    /// to the leading master.
     pub async fn agent(&self, agent: &get_agents::Agent) -> Result<Agent, OperatorError> {
         let identity = match self.identity.auth_header().header() {
             Some(_) => {

@@ -13,7 +13,7 @@ impl Master {
     /// Explains why offers are or are not made for a framework, a role or an agent.
     ///
     /// # Errors
-    /// [`OperatorError`] if the subject is unknown or the connection is lost.
+    /// Returns an [`OperatorError`] if the subject is unknown or the connection is lost.
     pub async fn explain(&self, subject: Subject) -> Result<ExplainResponse, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: "Explain", transport: self.transport });

@@ -77,7 +77,8 @@ impl BackupReader {
     /// Returns the next chunk, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]. The partial backup is then unusable.
+    /// Returns an [`OperatorError`] if the master aborts the backup or the connection is lost. The
+    /// partial backup is then unusable.
     pub async fn next(&mut self) -> Result<Option<bytes::Bytes>, OperatorError> {
         let next = self.pieces.message().await.map_err(|status| {
             OperatorError::from_status(ServerKind::Master, &self.address, "Backup", status)

@@ -48,7 +48,7 @@ impl Master {
     /// See [`Scheduler::new`](crate::Scheduler::new) for the syntax of `address`.
     ///
     /// # Errors
-    /// [`ConnectError`] if the address is malformed or no master responds.
+    /// Returns a [`ConnectError`] if the address is malformed or no master responds.
     pub async fn connect(address: &str) -> Result<Self, ConnectError> {
         Master::connect_over(Transport::Grpc, address).await
     }
@@ -56,7 +56,7 @@ impl Master {
     /// Like [`connect`](Self::connect), but over the given transport.
     ///
     /// # Errors
-    /// See [`connect`](Self::connect).
+    /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_over(transport: Transport, address: &str) -> Result<Self, ConnectError> {
         Master::connect_as(Identity::default(), transport, address).await
     }
@@ -65,7 +65,7 @@ impl Master {
     /// [`Credential`](crate::Credential), or an [`Identity`] with certificates.
     ///
     /// # Errors
-    /// See [`connect`](Self::connect).
+    /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_as(
         identity: impl Into<Identity>,
         transport: Transport,
@@ -103,7 +103,7 @@ impl Master {
     /// Sends any non-streaming call.
     ///
     /// # Errors
-    /// [`OperatorError`].
+    /// Returns an [`OperatorError`] if the master refuses the call or the connection is lost.
     pub async fn invoke(&self, call: Call) -> Result<Response, OperatorError> {
         let name = call
             .r#type
@@ -129,7 +129,8 @@ impl Master {
     /// gRPC.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if there is no such task.
+    /// Returns an [`OperatorError`] if the master refuses the call or the connection is lost.
+    /// [`is_not_found`](OperatorError::is_not_found) is true if there is no such task.
     pub async fn kill_task(
         &self,
         task_id: v1::TaskId,
@@ -156,7 +157,7 @@ impl Master {
     /// readers. Each new subscription starts with a new snapshot.
     ///
     /// # Errors
-    /// [`OperatorError`] if the subscription is refused.
+    /// Returns an [`OperatorError`] if the subscription is refused.
     pub async fn subscribe(&self) -> Result<ClusterEvents, OperatorError> {
         match &self.backend {
             Backend::Grpc(leader) => {
