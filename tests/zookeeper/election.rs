@@ -12,12 +12,12 @@ const SESSION: Duration = Duration::from_secs(30);
 const ELECTION: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(60), settle: Duration::from_millis(50) };
 
-fn compete(url: &str, number: u8) -> Contender {
+pub(crate) fn compete(url: &str, number: u8) -> Contender {
     let url = ZooKeeperUrl::parse(url).expect("the URL should be valid");
     Contender::start(url, &master(number), settings(SESSION), ELECTION)
 }
 
-async fn gets_its_turn(contender: &mut Contender, who: &str) {
+pub(crate) async fn gets_its_turn(contender: &mut Contender, who: &str) {
     let turn = tokio::time::timeout(patience(30), contender.turn()).await;
     turn.unwrap_or_else(|_| {
         panic!("{who} was not allowed to campaign in time: {:?}", *contender.status().borrow())

@@ -9,7 +9,7 @@ use mezzo_tests::zookeeper::Ensemble;
 
 use crate::{announce, is_order, leads, until};
 
-fn file(name: &str) -> PathBuf {
+pub(crate) fn file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "zookeeper", name].iter().collect()
 }
 

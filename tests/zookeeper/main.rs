@@ -5,12 +5,14 @@
 //! | `announcements` | Master announcements: order, leader changes, lost sessions and connections, passwords |
 //! | `ensemble` | An ensemble that loses its leader, its quorum or all servers, and recovers |
 //! | `election` | The order in which masters campaign with `--election zookeeper` |
+//! | `intruder` | Attacks by a ZooKeeper client that has no password |
 //! | `masters` | Real masters: pymesos during a failover, and the next leader with `--election zookeeper` |
 //! | `kazoo` | A client from PyPI that finds the leader as pymesos does |
 
 mod announcements;
 mod election;
 mod ensemble;
+mod intruder;
 mod kazoo;
 mod masters;
 mod valve;

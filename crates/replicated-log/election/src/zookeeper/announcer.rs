@@ -89,6 +89,7 @@ impl Announcer {
             status: teller,
             board: Announcement::default(),
             noted: Requests::default(),
+            last_logged_stray: None,
             zero: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
@@ -149,6 +150,8 @@ struct Keeper {
     /// The value of `requests` that was last passed to `board`, the znode's state machine. A difference between the two
     /// values shows that the [`Announcer`] has made a new request.
     noted: Requests,
+    /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated warnings.
+    last_logged_stray: Option<NodeName>,
     zero: Instant,
     backoff: Backoff,
 }
@@ -281,7 +284,7 @@ impl Keeper {
     /// fires when the list changes. If the parent znode is missing, creates it first. Exception: if `desired` is
     /// `Away`, a missing parent is not created and the result is `None`.
     async fn read_znodes(
-        &self,
+        &mut self,
         client: &Client,
         desired: DesiredState,
     ) -> Result<Option<(Vec<Node>, Vec<Option<Address>>, OneshotWatcher)>, Interrupted> {
@@ -298,13 +301,16 @@ impl Keeper {
         };
         let mut nodes = Vec::new();
         let mut addresses = Vec::new();
-        for name in NodeName::in_order(&names).into_iter().take(MAX_NODES) {
-            let (content, stat) = match client.get_data(&self.path_of(&name)).await {
-                Ok(found) => found,
-                // The znode was deleted after it was listed. Skip it: the deletion triggers the watch on the list, so
-                // the list will be read again.
-                Err(Error::NoNode) => continue,
-                Err(error) => return Err(Interrupted::By(error)),
+        for name in NodeName::in_order(&names) {
+            if nodes.len() == MAX_NODES {
+                break;
+            }
+            let path = self.path_of(&name);
+            let Some((content, stat)) =
+                session::read_ephemeral(client, &path).await.map_err(Interrupted::By)?
+            else {
+                self.remove_stray(client, name).await.map_err(Interrupted::By)?;
+                continue;
             };
             let address = name.read(&content).as_ref().and_then(announcement::address);
             let owner = if stat.ephemeral_owner == client.session_id().0 {
@@ -318,6 +324,27 @@ impl Keeper {
             addresses.push(address);
         }
         Ok(Some((nodes, addresses, changed)))
+    }
+
+    /// Deletes a znode that no master created, because Mesos clients would take that znode for a master.
+    async fn remove_stray(&mut self, client: &Client, name: NodeName) -> Result<(), Error> {
+        let path = self.path_of(&name);
+        match client.delete(&path, None).await {
+            Ok(()) => tracing::warn!(path, "deleted a znode that no master created"),
+            Err(Error::NoNode) => {}
+            Err(error @ (Error::NotEmpty | Error::NoAuth)) => {
+                if self.last_logged_stray.as_ref().is_none_or(|last| *last < name) {
+                    tracing::warn!(
+                        path, %error,
+                        "could not delete a znode that no master created, and Mesos clients may take \
+                         it for the leader; remove it with `deleteall` in zkCli.sh"
+                    );
+                    self.last_logged_stray = Some(name);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.

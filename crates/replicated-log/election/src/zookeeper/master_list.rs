@@ -11,8 +11,7 @@ use crate::announcement::{self, NodeName};
 use crate::backoff::Backoff;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Maximum number of znodes that are read; further znodes are ignored. Each master has one znode, and no cluster has
-/// this many masters.
+/// Maximum number of masters in the list; further znodes are ignored. No cluster has this many masters.
 const MAX_NODES: usize = 16;
 
 /// The latest known list of masters.
@@ -140,21 +139,16 @@ impl Watcher {
             Err(error) => return Err(error),
         };
         let mut masters = Vec::new();
-        for node in NodeName::in_order(&names).into_iter().take(MAX_NODES) {
+        for node in NodeName::in_order(&names) {
+            if masters.len() == MAX_NODES {
+                break;
+            }
             let path = format!("{}/{}", self.url.path(), node.as_str());
-            match client.get_data(&path).await {
-                Ok((content, _)) => {
-                    match node.read(&content).as_ref().and_then(announcement::address) {
-                        Some(address) => masters.push(address),
-                        None => {
-                            tracing::debug!(path, "ignoring a master's znode with invalid content")
-                        }
-                    }
-                }
-                // The znode was deleted after it was listed. Skip it: the deletion triggers the watch on the list, so
-                // the list will be read again.
-                Err(Error::NoNode) => {}
-                Err(error) => return Err(error),
+            let znode = session::read_ephemeral(client, &path).await?;
+            let info = znode.and_then(|(content, _)| node.read(&content));
+            match info.as_ref().and_then(announcement::address) {
+                Some(address) => masters.push(address),
+                None => tracing::debug!(path, "ignoring a znode that announces no master"),
             }
         }
         self.saw(masters);

@@ -1,7 +1,7 @@
 //! Code that uses a ZooKeeper session.
 //!
 //! ```text
-//!   session          opens sessions and classifies their errors
+//!   session          opens sessions, reads znodes and classifies errors
 //!   master_list      a client's view of the masters that announced themselves
 //!   announcer        maintains a master's own znode
 //!   contender        tells a master when to campaign

@@ -1,8 +1,8 @@
-//! Opens ZooKeeper sessions and classifies their errors.
+//! Opens ZooKeeper sessions, reads znodes and classifies errors.
 
 use std::time::Duration;
 
-use zookeeper_client::{Client, Error, SessionState};
+use zookeeper_client::{Client, Error, SessionState, Stat};
 
 use crate::backoff::Pauses;
 use crate::zookeeper_url::ZooKeeperUrl;
@@ -19,6 +19,19 @@ pub(super) async fn open(url: &ZooKeeperUrl, timeout: Duration) -> Result<Client
         connector = connector.with_auth("digest", digest.as_bytes());
     }
     connector.connect(&url.servers_text()).await
+}
+
+/// Reads a master's znode. Returns `None` if the znode is gone, or is not ephemeral and readable, as the znodes of
+/// Mezzo and Mesos masters always are. A persistent znode never expires, and cannot be deleted while it has a child.
+pub(super) async fn read_ephemeral(
+    client: &Client,
+    path: &str,
+) -> Result<Option<(Vec<u8>, Stat)>, Error> {
+    match client.get_data(path).await {
+        Ok((content, stat)) => Ok((stat.ephemeral_owner != 0).then_some((content, stat))),
+        Err(Error::NoNode | Error::NoAuth) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// A ZooKeeper error, classified by its effect on the session.

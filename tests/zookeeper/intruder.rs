@@ -1,0 +1,32 @@
+//! Attacks by a ZooKeeper client that has no password.
+
+use std::process::Command;
+
+use mezzo_replicated_log_election::Detector;
+use mezzo_tests::python;
+use mezzo_tests::zookeeper::Ensemble;
+
+use crate::address;
+use crate::election::{compete, gets_its_turn};
+use crate::kazoo::file;
+
+/// Runs an action of `intruder.py`, and returns "done" or the name of ZooKeeper's error.
+fn intrude(ensemble: &Ensemble, action: &str) -> String {
+    let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo should be installed");
+    let output =
+        Command::new(python).arg(file("intruder.py")).arg(ensemble.servers()).arg(action).output();
+    let output = output.expect("Python should run");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn election_and_clients_ignore_persistent_nodes() {
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
+    let url = format!("zk://{}/mezzo", ensemble.servers());
+    assert_eq!(intrude(&ensemble, "plant"), "done");
+    let mut master = compete(&url, 1);
+    gets_its_turn(&mut master, "master 1").await;
+    let detector = Detector::parse(&url).expect("the URL should be valid");
+    assert_eq!(detector.candidates().await.expect("a master should be listed"), [address(1)]);
+}
