@@ -1,14 +1,17 @@
 //! Attacks by a ZooKeeper client that has no password.
 
 use std::process::Command;
+use std::time::Duration;
 
 use mezzo_replicated_log_election::Detector;
 use mezzo_tests::python;
 use mezzo_tests::zookeeper::Ensemble;
 
-use crate::address;
 use crate::election::{compete, gets_its_turn};
 use crate::kazoo::file;
+use crate::{address, announce, is_order, until};
+
+const SESSION: Duration = Duration::from_secs(30);
 
 /// Runs an action of `intruder.py`, and returns "done" or the name of ZooKeeper's error.
 fn intrude(ensemble: &Ensemble, action: &str) -> String {
@@ -29,4 +32,30 @@ async fn election_and_clients_ignore_persistent_nodes() {
     gets_its_turn(&mut master, "master 1").await;
     let detector = Detector::parse(&url).expect("the URL should be valid");
     assert_eq!(detector.candidates().await.expect("a master should be listed"), [address(1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn password_protects_path_that_was_open() {
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
+    let servers = ensemble.servers();
+    let impostor = announce(&format!("zk://{servers}/mezzo"), 9, SESSION);
+    impostor.lead();
+    until(impostor.status(), "the impostor is listed", is_order(&[9])).await;
+
+    let master = announce(&format!("zk://mezzo:pw@{servers}/mezzo"), 1, SESSION);
+    master.follow();
+    until(master.status(), "only master 1 is listed", is_order(&[1])).await;
+    assert_eq!(intrude(&ensemble, "depose"), "NoAuthError");
+    assert_eq!(intrude(&ensemble, "plant"), "NoAuthError");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn protected_path_cannot_be_replaced_while_no_master_runs() {
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
+    let master = announce(&format!("zk://mezzo:pw@{}/mezzo", ensemble.servers()), 1, SESSION);
+    master.lead();
+    until(master.status(), "master 1 is listed", is_order(&[1])).await;
+    master.leave();
+    until(master.status(), "no master is listed", is_order(&[])).await;
+    assert_eq!(intrude(&ensemble, "remove"), "NotEmptyError");
 }

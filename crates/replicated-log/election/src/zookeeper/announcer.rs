@@ -7,8 +7,9 @@ use mezzo_types::Now;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, OneshotWatcher};
+use zookeeper_client::{Acls, Client, CreateMode, Error, OneshotWatcher};
 
+use super::protection;
 use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
@@ -90,6 +91,7 @@ impl Announcer {
             board: Announcement::default(),
             noted: Requests::default(),
             last_logged_stray: None,
+            must_protect: false,
             zero: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
@@ -152,6 +154,8 @@ struct Keeper {
     noted: Requests,
     /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated warnings.
     last_logged_stray: Option<NodeName>,
+    /// True if the URL has a password and the current session has not yet protected the masters' path.
+    must_protect: bool,
     zero: Instant,
     backoff: Backoff,
 }
@@ -189,6 +193,7 @@ impl Keeper {
     async fn session(&mut self, client: &Client) -> Result<(), HandleGone> {
         let mut steps = 0;
         self.board.begin_session();
+        self.must_protect = self.url.user().is_some();
         loop {
             match self.tend(client, &mut steps).await {
                 Ok(()) => {}
@@ -237,6 +242,12 @@ impl Keeper {
                 Err(_) => Err(Interrupted::HandleGone),
             };
         };
+        if self.must_protect {
+            protection::protect(client, &self.url).await.map_err(Interrupted::By)?;
+            self.must_protect = false;
+            // Protecting the path may have deleted znodes, so read them again.
+            return Ok(());
+        }
         self.publish(AnnouncerStatus { order: Some(places(&nodes, contents)), problem: None });
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
         let step = self.board.step(now, requests.desired, &nodes);
@@ -251,7 +262,7 @@ impl Keeper {
         }
         match step {
             Step::Create => {
-                let acl = self.acl();
+                let acl = protection::acl(&self.url);
                 let options = CreateMode::EphemeralSequential.with_acls(Acls::new(&acl));
                 let path = format!("{}/{PREFIX}", self.url.path());
                 client.create(&path, &self.content, &options).await.map_err(Interrupted::By)?;
@@ -292,7 +303,7 @@ impl Keeper {
             Ok(found) => found,
             Err(Error::NoNode) if desired == DesiredState::Away => return Ok(None),
             Err(Error::NoNode) => {
-                let acl = self.acl();
+                let acl = protection::acl(&self.url);
                 let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
                 client.mkdir(self.url.path(), &options).await.map_err(Interrupted::By)?;
                 client.list_and_watch_children(self.url.path()).await.map_err(Interrupted::By)?
@@ -359,15 +370,6 @@ impl Keeper {
 
     fn path_of(&self, name: &NodeName) -> String {
         format!("{}/{}", self.url.path(), name.as_str())
-    }
-
-    /// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials, anyone can read the
-    /// znode but only its creator can change it. Without credentials, anyone has full access.
-    fn acl(&self) -> Vec<Acl> {
-        match self.url.user() {
-            None => Acls::anyone_all().to_vec(),
-            Some(_) => [&*Acls::anyone_read(), &*Acls::creator_all()].concat(),
-        }
     }
 
     fn mono_ns(&self) -> u64 {

@@ -4,12 +4,14 @@
 //!   session          opens sessions, reads znodes and classifies errors
 //!   master_list      a client's view of the masters that announced themselves
 //!   announcer        maintains a master's own znode
+//!   protection       restricts changes of the masters' path
 //!   contender        tells a master when to campaign
 //! ```
 
 mod announcer;
 mod contender;
 mod master_list;
+mod protection;
 mod session;
 
 pub use announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};

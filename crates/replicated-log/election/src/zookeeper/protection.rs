@@ -1,0 +1,70 @@
+//! Restricts changes of the masters' path to ZooKeeper clients that know the password.
+
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission};
+
+use crate::announcement::NodeName;
+use crate::zookeeper_url::ZooKeeperUrl;
+
+/// Name of a persistent child of the masters' path. The ACL of a znode's parent decides who may delete the znode, and
+/// ZooKeeper's root is open to anyone by default. A znode with a child cannot be deleted, so this child keeps an
+/// attacker from replacing the path while no master runs. Mesos creates a child of this name, so its clients skip it.
+const ANCHOR: &str = "log_replicas";
+
+/// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials, anyone can read the
+/// znode but only its creator can change it. Without credentials, anyone has full access.
+pub(super) fn acl(url: &ZooKeeperUrl) -> Vec<Acl> {
+    match url.user() {
+        None => Acls::anyone_all().to_vec(),
+        Some(_) => [&*Acls::anyone_read(), &*Acls::creator_all()].concat(),
+    }
+}
+
+/// Protects the existing path of `url`, which must have credentials.
+pub(super) async fn protect(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
+    let (entries, _) = client.get_acl(url.path()).await?;
+    if entries.iter().any(lets_anyone_change) {
+        restrict(client, url).await?;
+    }
+    let anchor = format!("{}/{ANCHOR}", url.path());
+    let acl = acl(url);
+    let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
+    match client.create(&anchor, &[], &options).await {
+        Ok(_) | Err(Error::NodeExists) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn lets_anyone_change(entry: &Acl) -> bool {
+    *entry.auth_id() == AuthId::anyone() && !Permission::READ.has(entry.permission())
+}
+
+/// Replaces the ACL of a path that anyone may change.
+async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
+    match client.set_acl(url.path(), &acl(url), None).await {
+        Ok(_) => tracing::warn!(
+            zookeeper = %url,
+            "anyone could change the masters' path in ZooKeeper; changes now need the password"
+        ),
+        // Announce the master anyway. Otherwise clients would find only the znodes of an attacker.
+        Err(Error::NoAuth) => {
+            tracing::error!(
+                zookeeper = %url,
+                "anyone can change the masters' path in ZooKeeper and pose as the leader, and this \
+                 master may not change the ACL; restrict the path with `setAcl` in zkCli.sh, or use \
+                 a new path in --zk"
+            );
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    }
+    // Anyone may have created the existing znodes. Masters that know the password create their znodes again.
+    let names = client.list_children(url.path()).await?;
+    for name in names.iter().filter(|name| *name == ANCHOR || NodeName::parse(name).is_some()) {
+        match client.delete(&format!("{}/{name}", url.path()), None).await {
+            // A znode with children is persistent, so it does not count as a master.
+            Ok(()) | Err(Error::NoNode | Error::NotEmpty) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
