@@ -86,6 +86,13 @@ pub trait Allocator: Send {
     /// Returns the consumption of a top-level role, including its offers. Empty if the role has no quota.
     fn quota_consumption(&self, role: &str) -> Quantities;
 
+    /// Returns the unallocated resources of all active agents that can meet quota guarantees, because they are neither
+    /// reserved nor revocable.
+    fn quota_headroom(&self) -> Quantities;
+
+    /// Returns the unallocated resources of the agent, or `None` if the agent is unknown.
+    fn available(&self, agent: &AgentId) -> Option<Resources>;
+
     /// Records an *awaited* agent: an agent that is known from before a failover and has not reregistered yet. Its
     /// reservations and the resources charged to it count towards quotas until the agent is added or removed.
     fn await_agent(&mut self, agent: &AgentId, total: Resources);

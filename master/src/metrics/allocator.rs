@@ -107,6 +107,14 @@ impl Allocator for TimedAllocator {
         self.inner.quota_consumption(role)
     }
 
+    fn quota_headroom(&self) -> Quantities {
+        self.inner.quota_headroom()
+    }
+
+    fn available(&self, agent: &AgentId) -> Option<Resources> {
+        self.inner.available(agent)
+    }
+
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {
         self.inner.await_agent(agent, total);
     }

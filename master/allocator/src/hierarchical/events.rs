@@ -187,6 +187,15 @@ impl Allocator for HierarchicalAllocator {
         consumed.map(Quantities::from).unwrap_or_default()
     }
 
+    fn quota_headroom(&self) -> Quantities {
+        Quantities::from(self.quotas.free())
+    }
+
+    fn available(&self, agent: &AgentId) -> Option<Resources> {
+        let books = self.agents.get(*self.numbers.get(agent)?)?;
+        Some(books.left().resources.clone())
+    }
+
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {
         if self.numbers.contains_key(agent) {
             return;

@@ -203,6 +203,10 @@ impl Quotas {
         self.books.get(&role).map(|book| &book.consumed)
     }
 
+    pub(super) fn free(&self) -> &Amounts {
+        &self.free
+    }
+
     /// Sets or replaces the quota of a role. `consumed` is the role's current consumption. It is ignored if the role
     /// already had a quota, because the consumption is then tracked already.
     pub(super) fn set(&mut self, role: NodeId, quota: Quota, consumed: Amounts) {
