@@ -145,6 +145,32 @@ pub(crate) fn may_operate(
     }
 }
 
+/// Returns whether an operator call of `principal` may rescind offers to `role` in order to apply the operation.
+pub(crate) fn may_rescind(
+    acls: &Acls,
+    principal: Option<&str>,
+    operation: &ResourceOperation,
+    role: &str,
+) -> bool {
+    let for_role = |action| acls.allow(principal, action, Some(role));
+    // The ACLs for UNRESERVE and DESTROY name principals instead of roles. Unless the caller has that permission for
+    // all principals, the permission for the opposite operation decides.
+    match operation {
+        ResourceOperation::Reserve { .. } => for_role(Action::ReserveResources),
+        ResourceOperation::Unreserve { .. } => {
+            for_role(Action::ReserveResources)
+                || acls.allow_all(principal, Action::UnreserveResources)
+        }
+        ResourceOperation::Create { .. } => for_role(Action::CreateVolumes),
+        ResourceOperation::Destroy { .. } => {
+            for_role(Action::CreateVolumes) || acls.allow_all(principal, Action::DestroyVolumes)
+        }
+        ResourceOperation::Grow { .. } | ResourceOperation::Shrink { .. } => {
+            for_role(Action::ResizeVolumes)
+        }
+    }
+}
+
 /// Returns the role and principal of every reservation that is in `some` but not in `others`. Reservations with
 /// different labels are different reservations.
 fn levels_beyond(some: &Resources, others: &Resources) -> BTreeSet<(String, String)> {

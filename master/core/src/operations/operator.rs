@@ -1,12 +1,16 @@
 //! Operations that operators apply to unused resources of an agent.
 
+use std::sync::Arc;
+
 use mezzo_proto::storage::v1::PutOperations;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Conversion, Now, OfferId, ResourceOperation, Resources};
+use mezzo_types::{
+    AgentId, Conversion, ConversionError, Now, OfferId, ResourceOperation, Resources,
+};
 
 use super::touches;
-use crate::authorization::may_operate;
+use crate::authorization::{may_operate, may_rescind};
 use crate::effect::{Answer, Refusal};
 use crate::input::RequestId;
 use crate::master::Master;
@@ -14,7 +18,7 @@ use crate::validation;
 
 impl Master {
     /// Handles RESERVE_RESOURCES and related calls. As in Mesos, offers are rescinded one by one until enough resources
-    /// are free. Replies once the operation is committed.
+    /// are free, but only offers that the caller [may rescind](may_rescind). Replies once the operation is committed.
     pub(crate) fn operator_operation(
         &mut self,
         now: Now,
@@ -73,13 +77,13 @@ impl Master {
         agent.total_after(&steps).map_err(|error| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {error}"))
         })?;
-        let limited_roles = self.check_quota_limits(principal, &operation)?;
-        self.free(now, id, &steps).map_err(|message| {
+        let acls = Arc::clone(&self.acls);
+        let rescindable = |role: &str| may_rescind(&acls, principal, &operation, role);
+        self.check_quotas(principal, &operation, &rescindable)?;
+        self.free(now, id, &steps, &rescindable).map_err(|message| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
-        for role in &limited_roles {
-            self.rescind_above_limit(now, role);
-        }
+        self.rescind_for_reservation(now, principal, &operation, &rescindable);
         let Some((placement, message)) = self.begin_operation(None, id, None, &operation) else {
             return Err(Refusal::Conflict(format!(
                 "cannot apply the operation: agent '{id}' has been removed"
@@ -95,27 +99,62 @@ impl Master {
     }
 
     /// Applies the conversions of an operator's operation, such as RESERVE, in the allocator. If the needed resources
-    /// are in outstanding offers, rescinds such offers one by one until enough is free.
-    fn free(&mut self, now: Now, id: &AgentId, steps: &[Conversion]) -> Result<(), String> {
-        let Some(agent) = self.agents.get(id) else { return Ok(()) };
-        let mut offers: Vec<OfferId> = agent.offers().iter().cloned().collect();
-        loop {
-            let error = match self.allocator.convert_available(now, id, steps) {
-                Ok(()) => return Ok(()),
-                Err(error) => error,
-            };
-            let helps = |offer: &OfferId| {
-                let offer = self.offers.get(offer);
-                offer.is_some_and(|offer| touches(steps, &offer.resources.unallocated()))
-            };
-            let Some(next) = offers.iter().position(helps) else {
-                return Err(format!(
-                    "{error}; an operator's call cannot change resources that are in use by tasks or \
-                     executors: stop those tasks and executors, or request less"
-                ));
-            };
-            let offer = offers.swap_remove(next);
+    /// are in offers to `rescindable` roles, rescinds such offers one by one until enough is free.
+    fn free(
+        &mut self,
+        now: Now,
+        id: &AgentId,
+        steps: &[Conversion],
+        rescindable: &dyn Fn(&str) -> bool,
+    ) -> Result<(), String> {
+        let mut offers = self.offers_to_rescind(id, steps, rescindable)?.into_iter();
+        while let Err(error) = self.allocator.convert_available(now, id, steps) {
+            let offer = offers.next().ok_or_else(|| in_use(&error))?;
             self.rescind_offer(now, &offer);
         }
+        Ok(())
     }
+
+    /// Returns the agent's offers to `rescindable` roles that hold resources for the conversions. Fails if rescinding
+    /// all these offers would not free enough, so that a refused call rescinds nothing.
+    fn offers_to_rescind(
+        &self,
+        id: &AgentId,
+        steps: &[Conversion],
+        rescindable: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<OfferId>, String> {
+        let (Some(agent), Some(mut obtainable)) =
+            (self.agents.get(id), self.allocator.available(id))
+        else {
+            return Ok(Vec::new());
+        };
+        let mut offers = Vec::new();
+        let mut protected = Resources::default();
+        for offer_id in agent.offers().iter() {
+            let Some(offer) = self.offers.get(offer_id) else { continue };
+            let resources = offer.resources.unallocated();
+            if !rescindable(&offer.role) {
+                protected += &resources;
+            } else if touches(steps, &resources) {
+                obtainable += &resources;
+                offers.push(offer_id.clone());
+            }
+        }
+        let steps = Vec::from_iter(steps.iter().map(Conversion::unallocated));
+        if obtainable.convert(&steps).is_ok() {
+            return Ok(offers);
+        }
+        (obtainable + protected).convert(&steps).map_err(|error| in_use(&error))?;
+        Err("the resources are offered to a role whose offers the caller may not rescind: try again \
+             later, or let a framework apply the operation to an offer"
+            .to_owned())
+    }
+}
+
+/// Explains a conversion that fails even without offers.
+fn in_use(error: &ConversionError) -> String {
+    format!(
+        "{error}; an operator's call cannot change resources that are in use by tasks or \
+         executors: stop those tasks and executors, or request less"
+    )
 }

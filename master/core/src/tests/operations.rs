@@ -2,9 +2,11 @@
 
 mod limits;
 mod quota;
+mod rescinding;
 
 use std::time::Duration;
 
+use mezzo_authorization::Acls;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::{AgentOperation, ApplyOperation, LaunchPosition};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -18,7 +20,7 @@ use mezzo_proto::v1::{OperationState, TaskState};
 use mezzo_types::{ResourceOperation, Resources};
 
 use super::cluster::{Cluster, framework_info, task};
-use crate::{Answer, LinkId, Refusal, StreamId};
+use crate::{Answer, Input, LinkId, Refusal, StreamId};
 
 const AGENT: &str = "cpus:4;mem:1024;disk:1000";
 
@@ -77,6 +79,15 @@ impl Rig {
             self.offers.extend(event.offers.iter().flat_map(|offers| offers.offers.clone()));
         }
         events
+    }
+
+    /// Takes the new events, and returns whether an offer was rescinded.
+    fn saw_rescind(&mut self) -> bool {
+        self.events().iter().any(|event| event.rescind.is_some())
+    }
+
+    fn set_acls(&mut self, acls: &str) {
+        self.cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
     }
 
     /// Takes the new operation statuses.
@@ -584,7 +595,7 @@ fn marking_agent_gone_ends_its_operations() {
     rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
     let request = crate::RequestId(9_999);
     let agent = rig.agent.as_str().into();
-    rig.cluster.input(crate::Input::MarkAgentGone { request, agent });
+    rig.cluster.input(Input::MarkAgentGone { request, agent });
     let statuses = rig.take_statuses();
     assert_eq!(statuses.len(), 1);
     assert_eq!(statuses[0].state(), OperationState::OperationGoneByOperator);

@@ -1,81 +1,229 @@
-//! Quota limits for reservations through the operator API.
+//! Quota limits and guarantees for reservations through the operator API.
 //!
-//! A framework reserves from offers, which stay within the limit. An operator call needs no offer, so it needs its own
-//! check. A caller that may update the quota is exempt, because that caller could raise the limit anyway.
+//! A framework reserves from offers, which stay within the limit and leave enough free for the guarantees of other
+//! roles. An operator call needs no offer, so it needs its own check. A quota does not bind a caller that may update
+//! it, because that caller could change the quota anyway.
 
 use std::collections::BTreeMap;
 
 use mezzo_authorization::Action;
+use mezzo_master_allocator::Quota;
 use mezzo_types::{Now, OfferId, Quantities, ResourceOperation, Resources, top_level_role};
 
 use super::of;
 use crate::effect::Refusal;
 use crate::master::Master;
 
+/// A planned change of the quota consumption, by top-level role.
+#[derive(Default)]
+struct ConsumptionChange<'a> {
+    added: BTreeMap<&'a str, Quantities>,
+    released: BTreeMap<&'a str, Quantities>,
+}
+
+impl<'a> ConsumptionChange<'a> {
+    /// Returns the change that a RESERVE causes, or `None` for another operation.
+    fn of_reservation(operation: &'a ResourceOperation) -> Option<Self> {
+        let ResourceOperation::Reserve { source, resources } = operation else { return None };
+        let (added, released) =
+            (reserved_beyond(resources, source), reserved_beyond(source, resources));
+        Some(Self { added, released })
+    }
+}
+
 impl Master {
-    /// Checks that an operator's operation keeps every role within its quota limit. Offers do not count, because they
-    /// can be rescinded: pass the returned roles to [`Self::rescind_above_limit`] after applying the operation.
-    pub(crate) fn check_quota_limits(
+    /// Checks that an operator's operation respects the quotas. Offers to `rescindable` roles do not count: call
+    /// [`Self::rescind_for_reservation`] after applying the operation.
+    pub(crate) fn check_quotas(
         &self,
         principal: Option<&str>,
         operation: &ResourceOperation,
-    ) -> Result<Vec<String>, Refusal> {
-        let mut limited = Vec::new();
-        let ResourceOperation::Reserve { source, resources } = operation else {
-            return Ok(limited);
-        };
-        let replaced = reserved_by_role(source);
-        for (role, mut added) in reserved_by_role(resources) {
-            if let Some(replaced) = replaced.get(role) {
-                added.subtract_all(replaced);
-            }
-            let Some(quota) = self.quotas.by_role.get(role) else { continue };
-            if self.acls.check(principal, Action::UpdateQuotas, Some(role)).is_ok() {
-                continue;
-            }
-            let mut consumed = self.allocator.quota_consumption(role);
-            for (_, offered) in self.offers_of_role(role) {
-                consumed.subtract_all(&offered);
-            }
-            consumed.add_all(&added);
-            for (name, limit) in &of(quota).limits {
-                let consumed = consumed.get(name);
-                if consumed > *limit && !added.get(name).is_zero() {
-                    return Err(Refusal::Forbidden(format!(
-                        "the reservation would raise the consumption of role '{role}' to \
-                         {name}:{consumed}, above its quota limit {name}:{limit}: reserve less, or \
-                         ask an operator with the permission update_quotas to raise the limit"
-                    )));
-                }
-            }
-            limited.push(role.to_owned());
+        rescindable: &dyn Fn(&str) -> bool,
+    ) -> Result<(), Refusal> {
+        if self.quotas.is_empty() {
+            return Ok(());
         }
-        Ok(limited)
+        self.check_without_offers(principal, operation, &|_| true).map_err(Refusal::Forbidden)?;
+        self.check_without_offers(principal, operation, rescindable).map_err(|_| {
+            Refusal::Conflict(
+                "the quotas leave no room for the reservation because of offers that the caller \
+                 may not rescind: try again later, or let a framework reserve from an offer"
+                    .to_owned(),
+            )
+        })
     }
 
-    /// Rescinds offers of a top-level role until the remaining offers fit into its quota limit.
-    pub(crate) fn rescind_above_limit(&mut self, now: Now, role: &str) {
-        let Some(quota) = self.quotas.by_role.get(role).map(of) else { return };
-        for (offer, offered) in self.offers_of_role(role) {
-            let consumed = self.allocator.quota_consumption(role);
-            let mut exceeded =
-                quota.limits.iter().filter(|(name, limit)| consumed.get(name) > **limit);
-            if exceeded.any(|(name, _)| !offered.get(name).is_zero()) {
+    /// After a reservation, rescinds offers to `rescindable` roles that no longer fit into the quotas.
+    pub(crate) fn rescind_for_reservation(
+        &mut self,
+        now: Now,
+        principal: Option<&str>,
+        operation: &ResourceOperation,
+        rescindable: &dyn Fn(&str) -> bool,
+    ) {
+        let Some(change) = ConsumptionChange::of_reservation(operation) else { return };
+        for role in change.added.keys() {
+            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let within = |other: &str| top_level_role(other) == *role && rescindable(other);
+            for (offer, offered) in self.offers_to(&within) {
+                let consumed = self.allocator.quota_consumption(role);
+                let mut exceeded =
+                    quota.limits.iter().filter(|(name, limit)| consumed.get(name) > **limit);
+                if exceeded.any(|(name, _)| !offered.get(name).is_zero()) {
+                    self.rescind_offer(now, &offer);
+                }
+            }
+        }
+        let missing = self.missing_headroom(principal, &ConsumptionChange::default());
+        let taken = Vec::from_iter(
+            missing
+                .iter()
+                .map(|(name, _)| name)
+                .filter(|name| change.added.values().any(|added| !added.get(name).is_zero())),
+        );
+        if taken.is_empty() {
+            return;
+        }
+        // This may rescind more offers than necessary. The allocator offers the surplus again immediately.
+        for (offer, offered) in self.offers_to(rescindable) {
+            if taken.iter().any(|name| !offered.get(name).is_zero()) {
                 self.rescind_offer(now, &offer);
             }
         }
     }
 
-    /// Returns the offers to a top-level role and its sub-roles, with the amounts that each adds to the consumption.
-    fn offers_of_role(&self, role: &str) -> Vec<(OfferId, Quantities)> {
+    /// Checks the operation against the quotas as if all offers to `ignored` roles were rescinded.
+    fn check_without_offers(
+        &self,
+        principal: Option<&str>,
+        operation: &ResourceOperation,
+        ignored: &dyn Fn(&str) -> bool,
+    ) -> Result<(), String> {
+        let Some(mut change) = ConsumptionChange::of_reservation(operation) else { return Ok(()) };
+        for (_, offer) in self.offers.iter().filter(|(_, offer)| ignored(&offer.role)) {
+            let released = change.released.entry(top_level_role(&offer.role)).or_default();
+            released.add_all(&open_amounts(&offer.resources));
+        }
+        self.check_limits(principal, &change)?;
+        self.check_guarantees(principal, &change)
+    }
+
+    fn check_limits(
+        &self,
+        principal: Option<&str>,
+        change: &ConsumptionChange<'_>,
+    ) -> Result<(), String> {
+        for (role, added) in &change.added {
+            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let consumed = self.consumption_after(role, change);
+            for (name, limit) in &quota.limits {
+                let consumed = consumed.get(name);
+                if consumed > *limit && !added.get(name).is_zero() {
+                    return Err(format!(
+                        "the reservation would raise the consumption of role '{role}' to \
+                         {name}:{consumed}, above its quota limit {name}:{limit}: reserve less, or \
+                         ask an operator with the permission update_quotas to raise the limit"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that enough stays free for the guarantees. As with offers, a role may always take its own guarantee.
+    fn check_guarantees(
+        &self,
+        principal: Option<&str>,
+        change: &ConsumptionChange<'_>,
+    ) -> Result<(), String> {
+        let missing = self.missing_headroom(principal, change);
+        for (role, added) in &change.added {
+            let own = self.quotas.by_role.get(*role).map(|quota| of(quota).guarantees);
+            let consumed = self.consumption_after(role, change);
+            for (name, amount) in added.iter() {
+                let is_own = own.as_ref().is_some_and(|own| consumed.get(name) <= own.get(name));
+                if !is_own && !missing.get(name).is_zero() {
+                    return Err(format!(
+                        "reserving {name}:{amount} for role '{role}' would leave too little free \
+                         for the quota guarantees of other roles: reserve less, or ask an operator \
+                         with the permission update_quotas to lower the guarantees"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the amounts by which the unmet guarantees would exceed the free resources after the change.
+    fn missing_headroom(
+        &self,
+        principal: Option<&str>,
+        change: &ConsumptionChange<'_>,
+    ) -> Quantities {
+        let mut missing = Quantities::new();
+        for role in self.quotas.by_role.keys() {
+            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let mut unmet = quota.guarantees;
+            unmet.subtract_all(&self.consumption_after(role, change));
+            missing.add_all(&unmet);
+        }
+        let mut free = self.allocator.quota_headroom();
+        for released in change.released.values() {
+            free.add_all(released);
+        }
+        for added in change.added.values() {
+            free.subtract_all(added);
+        }
+        missing.subtract_all(&free);
+        missing
+    }
+
+    /// Returns the consumption of a top-level role with a quota after the change.
+    fn consumption_after(&self, role: &str, change: &ConsumptionChange<'_>) -> Quantities {
+        let mut consumed = self.allocator.quota_consumption(role);
+        if let Some(released) = change.released.get(role) {
+            consumed.subtract_all(released);
+        }
+        if let Some(added) = change.added.get(role) {
+            consumed.add_all(added);
+        }
+        consumed
+    }
+
+    /// Returns the role's quota, unless `principal` may update that quota.
+    fn binding_quota(&self, principal: Option<&str>, role: &str) -> Option<Quota> {
+        let quota = self.quotas.by_role.get(role)?;
+        (!self.acls.allow(principal, Action::UpdateQuotas, Some(role))).then(|| of(quota))
+    }
+
+    /// Returns the offers to the selected roles, with the amounts that each adds to the consumption.
+    fn offers_to(&self, selected: &dyn Fn(&str) -> bool) -> Vec<(OfferId, Quantities)> {
         self.offers
             .iter()
-            .filter(|(_, offer)| top_level_role(&offer.role) == role)
-            .map(|(id, offer)| {
-                (id.clone(), offer.resources.unreserved().non_revocable().quantities())
-            })
+            .filter(|(_, offer)| selected(&offer.role))
+            .map(|(id, offer)| (id.clone(), open_amounts(&offer.resources)))
             .collect()
     }
+}
+
+/// Returns the amounts of the resources that are neither reserved nor revocable.
+fn open_amounts(resources: &Resources) -> Quantities {
+    resources.unreserved().non_revocable().quantities()
+}
+
+/// Returns how much more is reserved in `resources` than in `baseline`, by top-level role.
+fn reserved_beyond<'a>(
+    resources: &'a Resources,
+    baseline: &Resources,
+) -> BTreeMap<&'a str, Quantities> {
+    let baseline = reserved_by_role(baseline);
+    let mut by_role = reserved_by_role(resources);
+    for (role, amounts) in &mut by_role {
+        if let Some(baseline) = baseline.get(*role) {
+            amounts.subtract_all(baseline);
+        }
+    }
+    by_role
 }
 
 /// Returns the reserved amounts that count towards quotas, by top-level role.

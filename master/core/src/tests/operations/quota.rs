@@ -1,11 +1,10 @@
-//! Quota limits for reservations through the operator API.
+//! Quota limits and guarantees for reservations through the operator API.
 
-use mezzo_authorization::Acls;
 use mezzo_proto::v1::quota::QuotaConfig;
 
 use super::*;
+use crate::OperatorCommand;
 use crate::tests::operator_commands::done;
-use crate::{Input, OperatorCommand};
 
 const NO_QUOTA_UPDATES: &str =
     r#"{"update_quotas": [{"principals": {"type": "ANY"}, "roles": {"type": "NONE"}}]}"#;
@@ -16,13 +15,28 @@ fn limited(acls: &str) -> Rig {
     let limits = [("cpus".to_owned(), v1::value::Scalar { value: 2.0 })].into();
     let quotas = vec![QuotaConfig { role: "web".to_owned(), limits, ..QuotaConfig::default() }];
     done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
-    rig.cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
+    rig.set_acls(acls);
+    rig.next_offer();
+    rig
+}
+
+/// Guarantees `web_cpus` to the role `web`, and three of the agent's four CPUs to `db`, which has no framework.
+fn guaranteed(acls: &str, web_cpus: f64) -> Rig {
+    let mut rig = Rig::new();
+    let quota = |role: &str, value| QuotaConfig {
+        role: role.to_owned(),
+        guarantees: [("cpus".to_owned(), v1::value::Scalar { value })].into(),
+        ..QuotaConfig::default()
+    };
+    let quotas = vec![quota("db", 3.0), quota("web", web_cpus)];
+    done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
+    rig.set_acls(acls);
     rig.next_offer();
     rig
 }
 
 /// Returns a RESERVE of one CPU with a reservation for each of the roles.
-fn reserve_cpu(roles: &[&str]) -> Operation {
+pub(super) fn reserve_cpu(roles: &[&str]) -> Operation {
     let mut operation = reserve("cpus:1");
     let reservations = &mut operation.reserve.get_or_insert_default().resources[0].reservations;
     let template = reservations.remove(0);
@@ -59,4 +73,43 @@ fn reservation_rescinds_offer_above_quota_limit() {
 fn caller_that_may_update_quota_reserves_above_limit() {
     let mut rig = limited("{}");
     rig.cluster.operate(&rig.agent, reserve("cpus:3")).expect("the caller is exempt");
+}
+
+#[test]
+fn rejects_reservation_that_takes_guarantee_of_other_role() {
+    let mut rig = guaranteed(NO_QUOTA_UPDATES, 0.5);
+    let refusal = rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect_err("too much");
+    assert_eq!(refusal.http_code(), 403);
+    assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
+    assert!(!rig.saw_rescind());
+}
+
+#[test]
+fn reservation_rescinds_offer_that_guarantee_needs() {
+    let mut rig = guaranteed(NO_QUOTA_UPDATES, 0.5);
+    rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("offers do not count");
+    assert!(rig.saw_rescind());
+}
+
+#[test]
+fn role_reserves_own_guarantee_in_overcommitted_cluster() {
+    let mut rig = guaranteed(NO_QUOTA_UPDATES, 2.0);
+    rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect("within the guarantee");
+}
+
+#[test]
+fn caller_that_may_update_quota_reserves_guarantee_of_other_role() {
+    let mut rig = guaranteed("{}", 0.5);
+    rig.cluster.operate(&rig.agent, reserve("cpus:4")).expect("the caller is exempt");
+}
+
+#[test]
+fn quota_limit_does_not_let_tenant_rescind_offer_of_other_role() {
+    let mut rig = limited(
+        r#"{"permissive": false,
+            "reserve_resources": [{"principals": {"type": "ANY"}, "roles": {"values": ["web/a"]}}]}"#,
+    );
+    let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["web/a"])).expect_err("offered");
+    assert_eq!(refusal.http_code(), 409);
+    assert!(!rig.saw_rescind());
 }
