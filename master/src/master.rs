@@ -272,6 +272,12 @@ fn zookeeper(
         return Err(MasterError::Unreachable(node.reached.ip()));
     }
     let url = ZooKeeperUrl::of_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
+    if url.user().is_none() && flags.identity.tls_ca.is_none() {
+        tracing::warn!(
+            "--zk has no password and TLS is off, so anyone who reaches ZooKeeper can pose as the \
+             leader and become root on the agents; use zk://USER:PASSWORD@… and --tls-ca"
+        );
+    }
     let info = master_info(flags, node, cluster_id);
     Ok(Some(ZooKeeperRegistration::start(
         flags.election,

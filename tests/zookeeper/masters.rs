@@ -11,7 +11,7 @@ use mezzo_tests::zookeeper::Ensemble;
 use mezzo_tests::{Cluster, Daemon, Masters, Options, patience, python};
 use nix::sys::signal::Signal;
 
-use crate::{master, settings};
+use crate::{announce, is_order, master, settings, until};
 
 /// Starts three masters that announce themselves at `url`.
 fn masters(url: &str, flags: &[&str]) -> Masters {
@@ -150,6 +150,25 @@ async fn agent_ignores_false_leader_in_zookeeper() {
         .expect("the wait should succeed");
     assert_eq!(masters.metric(0, "master/slaves_active"), Some(1.0), "{}", cluster.logs());
     assert_eq!(masters.metric(0, "master/slave_reregistrations"), Some(0.0), "{}", cluster.logs());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn masters_warn_about_open_path_and_blocked_election() {
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
+    let url = format!("zk://{}/mezzo", ensemble.servers());
+    let impostor = announce(&url, 9, Duration::from_secs(30));
+    impostor.follow();
+    until(impostor.status(), "the impostor is listed", is_order(&[9])).await;
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
+    let list = masters.addresses();
+    let common = ["--initial-cluster", &list, "--zk", &url];
+    let flags = [common, ["--election", "zookeeper", "--zk-session-timeout", "2secs"]].concat();
+    for index in 0..3 {
+        masters.start(index, &flags).expect("the process should start");
+    }
+    until_all_say(&mut masters, "--zk has no password and TLS is off");
+    until_all_say(&mut masters, "blocks the election");
+    assert!(masters.logs().contains("10.0.0.9:5050"), "{}", masters.logs());
 }
 
 /// Checks that the leader stays in place while ZooKeeper is down for longer than the masters' session timeout.

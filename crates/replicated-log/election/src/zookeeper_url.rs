@@ -134,8 +134,8 @@ impl ZooKeeperUrl {
         self.credentials.as_ref().map(|pair| format!("{}:{}", pair.user, pair.password))
     }
 
-    /// Returns the user name for authentication.
-    pub(crate) fn user(&self) -> Option<&str> {
+    /// Returns the user name for authentication, or `None` if the URL has no credentials.
+    pub fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|pair| pair.user.as_str())
     }
 }

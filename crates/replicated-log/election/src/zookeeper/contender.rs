@@ -9,7 +9,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
-use crate::election::{Effect, Election, ElectionSettings, Input, RaftView};
+use crate::address::Address;
+use crate::election::{Candidate, Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Tells the master when to campaign (start a raft election) under `--election zookeeper`. A master campaigns when its
@@ -45,6 +46,8 @@ impl Contender {
         election: ElectionSettings,
     ) -> Self {
         let election = Election::new(election, board.seed);
+        // The znode of a dead leader expires after one session timeout.
+        let patience = board.session_timeout.saturating_mul(2);
         let board = Announcer::start(url, info, board);
         board.follow();
         let status = board.status();
@@ -52,7 +55,7 @@ impl Contender {
         // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
         // is 1 and further signals are dropped.
         let (teller, turns) = mpsc::channel(1);
-        let task = tokio::spawn(compete(election, board, views, teller));
+        let task = tokio::spawn(compete(election, board, views, teller, patience));
         Contender { raft, turns, status, task }
     }
 
@@ -86,16 +89,20 @@ impl Contender {
     }
 }
 
+/// Runs the election. Logs a warning if another znode stays first for `patience` while there is no leader.
 async fn compete(
     mut election: Election,
     board: Announcer,
     mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
+    patience: Duration,
 ) {
     let zero = Instant::now();
     let mut status = board.status();
     status.mark_changed();
     let mut lost = 0;
+    let mut awaited: Option<Candidate> = None;
+    let mut warn_at = None;
     loop {
         let due = election.poll_timeout().map(|ns| zero + Duration::from_nanos(ns));
         let inputs = tokio::select! {
@@ -109,7 +116,24 @@ async fn compete(
                 Err(_) => break,
             },
             () = sleep_until(due) => Vec::new(),
+            () = sleep_until(warn_at) => {
+                warn_at = None;
+                let address = awaited.as_ref().and_then(|first| first.address.as_ref());
+                tracing::warn!(
+                    announced = address.map_or("no valid address", Address::as_str),
+                    "the znode with the lowest number blocks the election; if it does not belong \
+                     to a master of this cluster, delete it and put a password into --zk"
+                );
+                Vec::new()
+            }
         };
+        let is_leaderless = views.borrow().view == RaftView::Leaderless;
+        let first = status.borrow().order.as_ref().and_then(|order| order.first().cloned());
+        let first = first.filter(|first| is_leaderless && !first.is_ours);
+        if first != awaited {
+            warn_at = first.as_ref().and_then(|_| Instant::now().checked_add(patience));
+            awaited = first;
+        }
         let mono_ns = u64::try_from(zero.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let now = Now { mono_ns, unix_ns: 0 };
         for input in inputs {
