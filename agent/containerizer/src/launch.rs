@@ -2,7 +2,8 @@
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any.
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
-//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`Provisioning`] runs at the same time.
+//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`Provisioning`] runs at the same time
+//!    as steps 2 and 3.
 //! 4. [`start`](start::start) sends the request to the launcher.
 
 mod command;
@@ -18,6 +19,7 @@ mod secret_files;
 mod settings;
 mod start;
 mod user;
+mod user_namespace;
 mod visibility;
 
 use std::error::Error;
@@ -42,6 +44,7 @@ use prepare::{Launch, invalid_task};
 use provision::Provisioning;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
+pub(crate) use user_namespace::UserNamespaces;
 pub(crate) use visibility::{create_top_directory, private_paths};
 
 /// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
@@ -156,13 +159,14 @@ pub(crate) async fn launch(
     };
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
-        let provisioning = Provisioning::start(&shared, &spec.container_id, &launch);
+        let mut provisioning = Provisioning::start(&shared, &spec.container_id, &launch);
         let isolated = async {
             let prepared = match prepared {
                 Some(prepared) => prepared,
                 None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
             };
-            cancellation.guard(start::isolate(&shared, &spec, prepared)).await?
+            let cgroup = provisioning.cgroup().await?;
+            cancellation.guard(start::isolate(&shared, &spec, prepared, cgroup)).await?
         };
         let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
         cancellation.guard(start::start(&shared, isolated?, user_namespace?, &cancellation)).await?

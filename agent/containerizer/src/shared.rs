@@ -19,7 +19,7 @@ use crate::container::Containers;
 use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
 use crate::isolators::Isolators;
-use crate::launch::{LaunchLimits, create_top_directory, private_paths};
+use crate::launch::{LaunchLimits, UserNamespaces, create_top_directory, private_paths};
 use crate::launcher_link::LauncherLink;
 use crate::lifecycle::Mailboxes;
 use crate::provisioner::Provisioner;
@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) sandboxes: Sandboxes,
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Provisioner,
+    pub(crate) user_namespaces: UserNamespaces,
     pub(crate) checks: Arc<Checks>,
     pub(crate) link: LauncherLink,
     pub(crate) mailboxes: Mailboxes,
@@ -122,6 +123,7 @@ impl Shared {
             fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config))
                 .with_cache(images.clone()),
             provisioner: Provisioner::new(&config.work_dir, images),
+            user_namespaces: UserNamespaces::default(),
             launch_limits: LaunchLimits::default(),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
             removal_permits: Semaphore::new(REMOVALS_AT_ONCE),

@@ -1,47 +1,81 @@
 //! The launch steps that only containers with images need: protecting the images from garbage collection, creating the
-//! writable layer and creating the user namespace.
+//! writable layer and obtaining a user namespace.
 //!
-//! This work runs on a second thread while the sandbox and the cgroup are created, so it does not delay the start.
+//! This work runs on a second thread while the sandbox is created, so it does not delay the start. That thread would
+//! finish early, so it also creates the container's cgroup. A launch without images uses one thread, which costs less
+//! CPU time.
 
-use std::hash::{BuildHasher, RandomState};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use mezzo_agent_container::{HOST_ID_OF_ROOT, LaunchStage, MAPPED_IDS, namespace_owner};
-use mezzo_agent_sys::create_user_namespace;
+use mezzo_agent_container::{HOST_ID_OF_ROOT, LaunchStage};
 use mezzo_types::ContainerId;
-use tokio::task::{self, JoinHandle};
+use tokio::sync::oneshot;
+use tokio::task;
 
 use super::LaunchError;
 use super::prepare::Launch;
-use crate::provisioner::Provisioner;
+use crate::cgroups::ContainerCgroup;
 use crate::sandbox::Owner;
 use crate::shared::Shared;
 
-/// The background job that prepares a container's images and user namespace. Call [`finish`](Self::finish) even if the
-/// launch fails. Otherwise the job could still be creating files while the container is being removed.
+/// A result that the background job will send; `None` if the job does not produce this result.
+type Pending<T> = Option<oneshot::Receiver<Result<T, LaunchError>>>;
+
+/// The background job that prepares a container with images. Call [`finish`](Self::finish) even if the launch fails.
+/// Otherwise the job could still be creating the cgroup or files while the container is being removed.
+#[derive(Default)]
 #[must_use]
-pub(super) struct Provisioning(Option<JoinHandle<Result<Option<OwnedFd>, LaunchError>>>);
+pub(super) struct Provisioning {
+    cgroup: Pending<ContainerCgroup>,
+    user_namespace: Pending<Option<OwnedFd>>,
+}
 
 impl Provisioning {
     pub(super) fn start(shared: &Arc<Shared>, id: &ContainerId, launch: &Arc<Launch>) -> Self {
-        Provisioning((!launch.images.is_empty()).then(|| {
-            let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
-            task::spawn_blocking(move || provision(&shared.provisioner, &id, &launch))
-        }))
+        if launch.images.is_empty() {
+            return Provisioning::default();
+        }
+        // The hierarchies of a cgroup depend on the mechanism that restricts device access, so that must be known.
+        let (created, cgroup) = shared.device_guard.get().map(|_| oneshot::channel()).unzip();
+        let (provisioned, user_namespace) = oneshot::channel();
+        let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
+        task::spawn_blocking(move || {
+            // Ignore a closed channel: nobody waits for the result if the agent is stopping.
+            if let Some(created) = created {
+                let cgroup = shared.cgroups.create(id.as_str());
+                let _ = created.send(cgroup.map_err(LaunchError::at(LaunchStage::Isolate)));
+            }
+            let _ = provisioned.send(provision(&shared, &id, &launch));
+            if launch.request.has_user_namespace() {
+                shared.user_namespaces.refill();
+            }
+        });
+        Provisioning { cgroup, user_namespace: Some(user_namespace) }
     }
 
-    /// Waits for the background job. Returns the container's user namespace, if it has its own.
+    /// Waits for the container's cgroup. Returns `None` if the caller must create the cgroup.
+    pub(super) async fn cgroup(&mut self) -> Result<Option<ContainerCgroup>, LaunchError> {
+        receive(self.cgroup.take()).await
+    }
+
+    /// Waits for all work on this container. Returns the container's user namespace, if it has its own.
     pub(super) async fn finish(self) -> Result<Option<OwnedFd>, LaunchError> {
-        match self.0 {
-            Some(work) => work.await?,
-            None => Ok(None),
-        }
+        Ok(receive(self.user_namespace).await?.flatten())
     }
 }
 
+async fn receive<T>(pending: Pending<T>) -> Result<Option<T>, LaunchError> {
+    let Some(receiver) = pending else { return Ok(None) };
+    let result = receiver.await.map_err(|_| LaunchError {
+        stage: LaunchStage::Image,
+        message: "internal error of the agent while it prepared the container's images".to_owned(),
+    })?;
+    result.map(Some)
+}
+
 fn provision(
-    provisioner: &Provisioner,
+    Shared { provisioner, user_namespaces, .. }: &Shared,
     id: &ContainerId,
     Launch { request, images }: &Launch,
 ) -> Result<Option<OwnedFd>, LaunchError> {
@@ -51,17 +85,8 @@ fn provision(
         let root = if request.has_user_namespace() { HOST_ID_OF_ROOT } else { 0 };
         provisioner.create_root_layer(id, Owner { uid: root, gid: root }).map_err(&failed)?;
     }
-    request.has_user_namespace().then(user_namespace).transpose()
-}
-
-/// Creates a user namespace for one container. Containers do not share a user namespace, so that the capabilities of
-/// one container give it no power over another.
-fn user_namespace() -> Result<OwnedFd, LaunchError> {
-    // Choose the user id that owns the namespace at random, so that the agent need not remember which ids are in use.
-    // If two containers get the same owner, they merely share the kernel's per-user limits, such as the number of
-    // inotify instances.
-    let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
-    create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
+    let user_namespace = request.has_user_namespace().then(|| user_namespaces.take());
+    user_namespace.transpose().map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
         message: format!(
             "could not create a user namespace: {error}; check `sysctl user.max_user_namespaces`"

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::prepare::Prepared;
 use super::{Cancellation, LaunchError, visibility};
 use crate::accounts::Holder;
+use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
 use crate::isolators::Plan;
 use crate::lifecycle::Message;
@@ -50,20 +51,22 @@ pub(super) async fn start(
     Ok(Arc::downgrade(&client))
 }
 
-/// Creates the cgroup and applies all limits that need no process.
+/// Applies all limits that need no process. Creates the container's cgroup first if `cgroup` is `None`.
 pub(super) async fn isolate(
     shared: &Shared,
     spec: &ContainerSpec,
     Prepared { demand, mut plan, sandbox }: Prepared,
+    cgroup: Option<ContainerCgroup>,
 ) -> Result<Isolated, LaunchError> {
     // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
     shared.guard_of(&plan.grant.devices);
+    let cgroup = cgroup.map_or_else(|| shared.cgroups.create(spec.container_id.as_str()), Ok);
     let container = shared.containers.insert(Container {
         id: spec.container_id.clone(),
         principal: short_principal(&spec.framework),
         demand,
-        cgroup: shared.cgroups.create(spec.container_id.as_str()).map_err(not_isolated)?,
+        cgroup: cgroup.map_err(not_isolated)?,
         sandbox: Some(sandbox.path.clone()),
         rootfs: match plan.process.rootfs {
             Some(_) => shared.provisioner.directory_of(&spec.container_id).join(OVERLAY_UPPER),
