@@ -12,6 +12,7 @@ use flate2::read::MultiGzDecoder;
 use super::Context;
 use super::decoder::{self, Memory};
 use super::error::FetchFault;
+use super::input::Input;
 use super::sparse::SparseWriter;
 use super::tar_reader::{EntryKind, TarReader};
 use super::tree::{Tree, confined};
@@ -20,7 +21,7 @@ use super::zip_list;
 /// Maximum length in bytes of the target of a symbolic link.
 const TARGET_MAX: u64 = 4096;
 
-/// Size in bytes of the buffer between the file and the decompressor.
+/// Size in bytes of the buffer for unpacked content.
 const BUFFER: usize = 128 * 1024;
 
 /// Archive format, derived from the file name.
@@ -63,18 +64,18 @@ pub(super) fn unpack(
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
     file.rewind().map_err(|error| FetchFault::BadArchive(error.to_string()))?;
-    let input = BufReader::with_capacity(BUFFER, file);
-    match kind {
-        Kind::Zip => unpack_zip(input, tree, context),
+    let input = Input::new(file, context.cancel);
+    let unpacked = match kind {
+        Kind::Zip => unpack_zip(&input, tree, context),
         Kind::Gzip => {
             let content = Metered::new(MultiGzDecoder::new(input), context);
             unpack_gzip(content, name, tree)
         }
-        Kind::Tar => {
-            let content = Metered::new(decoder::open(input, context)?, context);
-            unpack_tar(content, tree, context)
-        }
-    }
+        Kind::Tar => decoder::open(input, context)
+            .and_then(|content| unpack_tar(Metered::new(content, context), tree, context)),
+    };
+    // Decoders report a cancelled read as a damaged archive.
+    context.check_cancelled().and(unpacked)
 }
 
 /// Decompresses `x.gz` to `x` in the same directory.
@@ -118,13 +119,11 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
     Ok(())
 }
 
-fn unpack_zip(
-    input: BufReader<File>,
-    tree: &Tree,
-    context: &Context<'_>,
-) -> Result<(), FetchFault> {
+fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
     let bad = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
-    let open = |input, memory: Memory| Ok(zip_list::open(input, memory.zip_list_bytes)?);
+    // The buffer is small because every seek discards it.
+    let open =
+        |input, memory: Memory| Ok(zip_list::open(BufReader::new(input), memory.zip_list_bytes)?);
     let mut opened = decoder::with_memory(input, context, open)?;
     let archive = &mut opened.inner;
     if archive.len() as u64 > context.limits.entries {

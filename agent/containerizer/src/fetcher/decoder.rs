@@ -6,8 +6,7 @@
 //! memory-hungry archive at a time. Different principals do not wait for each other.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::io::{self, BufRead, BufReader, Read};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use liblzma::stream::{CONCATENATED, Stream};
 
 use super::Context;
 use super::error::FetchFault;
+use super::input::Input;
 
 /// Interval at which a waiting launch checks for cancellation.
 const CANCEL_PAUSE: Duration = Duration::from_millis(250);
@@ -67,17 +67,15 @@ const LARGE: Memory = Memory { xz_bytes: 256 << 20, zstd_window_log: 27, zip_lis
 /// Fails if the archive is damaged or needs too much memory, or if the launch is cancelled while it waits for
 /// permission to use more memory. If the file consists of several compressed streams, only the first is checked here. A
 /// later stream that needs too much memory causes a read error instead.
-pub(super) fn open(
-    mut input: BufReader<File>,
-    context: &Context<'_>,
-) -> Result<Box<dyn Read>, FetchFault> {
+pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
+    let mut input = BufReader::new(input);
     let compression = Compression::of(input.fill_buf().map_err(unusable)?);
     Ok(match compression {
         Compression::None => Box::new(input),
         Compression::Gzip => Box::new(MultiGzDecoder::new(input)),
         Compression::Bzip2 => Box::new(MultiBzDecoder::new(input)),
-        Compression::Xz => Box::new(with_memory(input, context, xz)?),
-        Compression::Zstd => Box::new(with_memory(input, context, zstd)?),
+        Compression::Xz => Box::new(with_memory(input.get_ref(), context, xz)?),
+        Compression::Zstd => Box::new(with_memory(input.get_ref(), context, zstd)?),
     })
 }
 
@@ -88,28 +86,25 @@ pub(super) fn open(
 /// # Errors
 /// The same as for [`open`].
 pub(super) fn with_memory<T>(
-    input: BufReader<File>,
+    input: &Input,
     context: &Context<'_>,
-    open: fn(BufReader<File>, Memory) -> io::Result<T>,
+    open: fn(Input, Memory) -> io::Result<T>,
 ) -> Result<Opened<T>, FetchFault> {
-    let again = input.get_ref().try_clone().map_err(unusable)?;
-    let capacity = input.capacity();
-    if let Ok(inner) = open(input, USUAL) {
+    let attempt = |memory| open(input.reopen()?, memory);
+    if let Ok(inner) = attempt(USUAL) {
         return Ok(Opened { inner, _permit: None });
     }
     let permit = context.large_archives.acquire(context)?;
-    let mut input = BufReader::with_capacity(capacity, again);
-    input.rewind().map_err(unusable)?;
-    Ok(Opened { inner: open(input, LARGE).map_err(unusable)?, _permit: Some(permit) })
+    Ok(Opened { inner: attempt(LARGE).map_err(unusable)?, _permit: Some(permit) })
 }
 
-fn xz(input: BufReader<File>, memory: Memory) -> io::Result<impl Read + use<>> {
+fn xz(input: Input, memory: Memory) -> io::Result<impl Read + use<>> {
     let stream = Stream::new_stream_decoder(memory.xz_bytes, CONCATENATED)?;
     begun(XzDecoder::new_stream(input, stream))
 }
 
-fn zstd(input: BufReader<File>, memory: Memory) -> io::Result<impl Read + use<>> {
-    let mut decoder = zstd::Decoder::with_buffer(input)?;
+fn zstd(input: Input, memory: Memory) -> io::Result<impl Read + use<>> {
+    let mut decoder = zstd::Decoder::new(input)?;
     decoder.window_log_max(memory.zstd_window_log)?;
     begun(decoder)
 }
@@ -187,7 +182,8 @@ impl Drop for Permit {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
+    use std::fs::File;
+    use std::io::{Seek, Write};
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::mpsc;
 
@@ -195,7 +191,7 @@ mod tests {
     use crate::fetcher::Limits;
 
     /// Returns a file with the zstd-compressed `content`. With `is_large`, decoding the file needs 128 MiB.
-    fn zstd_file(content: &[u8], is_large: bool) -> BufReader<File> {
+    fn zstd_file(content: &[u8], is_large: bool) -> File {
         let file = tempfile::tempfile().expect("a file");
         let mut encoder = zstd::Encoder::new(file, 1).expect("an encoder");
         if is_large {
@@ -204,16 +200,16 @@ mod tests {
         encoder.write_all(content).expect("writes");
         let mut file = encoder.finish().expect("writes");
         file.rewind().expect("rewinds");
-        BufReader::new(file)
+        file
     }
 
-    fn xz_file(content: &[u8], preset: u32) -> BufReader<File> {
+    fn xz_file(content: &[u8], preset: u32) -> File {
         let file = tempfile::tempfile().expect("a file");
         let mut encoder = liblzma::write::XzEncoder::new(file, preset);
         encoder.write_all(content).expect("writes");
         let mut file = encoder.finish().expect("writes");
         file.rewind().expect("rewinds");
-        BufReader::new(file)
+        file
     }
 
     /// Regression test: 16 archives of 67 KB took 2 GB of the agent's memory.
@@ -226,7 +222,7 @@ mod tests {
             let context =
                 Context { limits, hidden, cancel, principal: Some(principal), large_archives };
             let mut content = Vec::new();
-            let mut opened = open(file, &context)?;
+            let mut opened = open(Input::new(file, &Arc::default()), &context)?;
             opened.read_to_end(&mut content).expect("decompresses");
             assert_eq!(content, b"content");
             Ok::<_, FetchFault>(opened)

@@ -24,6 +24,7 @@ mod cache;
 mod decoder;
 mod download;
 mod error;
+mod input;
 mod local;
 mod pace;
 mod source;

@@ -1,7 +1,7 @@
 //! Limits the size of a ZIP archive's list of entries (its central directory).
 //!
 //! The whole list is in memory while an archive is unpacked, some 300 bytes for each entry, and several tasks may fetch
-//! at a time. So only a list of limited size is read.
+//! at a time. So only a list of limited size is read. The same limit bounds the work of searching for the list.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -18,6 +18,10 @@ const END_ENTRIES_AT: usize = 32;
 
 /// Minimum size in bytes of an entry in the list.
 const ENTRY_BYTES_MIN: u64 = 46;
+
+/// Number of bytes that a seek counts as. The zip crate seeks to every signature that it finds while it searches for the
+/// list, and a file can hold a signature every four bytes. An ordinary archive needs only a few seeks.
+const SEEK_BYTES: u64 = 512;
 
 /// Opens an archive whose list of entries takes at most `bytes_max` bytes.
 ///
@@ -42,18 +46,27 @@ pub(super) struct Limited<R> {
     left: Rc<Cell<Option<u64>>>,
 }
 
+impl<R> Limited<R> {
+    /// Counts `bytes` towards the limit, and fails if they exceed it.
+    fn charge(&self, bytes: u64) -> io::Result<()> {
+        let Some(left) = self.left.get() else {
+            return Ok(());
+        };
+        self.left.set(Some(left.saturating_sub(bytes)));
+        if bytes > left {
+            return Err(io::Error::other(format!(
+                "the zip archive is damaged, or its list of entries takes more than {} MiB",
+                self.bytes_max >> 20
+            )));
+        }
+        Ok(())
+    }
+}
+
 impl<R: Read> Read for Limited<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.input.read(buffer)?;
-        if let Some(left) = self.left.get() {
-            let Some(rest) = left.checked_sub(read as u64) else {
-                return Err(io::Error::other(format!(
-                    "the zip archive's list of entries takes more than {} MiB",
-                    self.bytes_max >> 20
-                )));
-            };
-            self.left.set(Some(rest));
-        }
+        self.charge(read as u64)?;
         Ok(read)
     }
 }
@@ -62,6 +75,7 @@ impl<R: Read + Seek> Seek for Limited<R> {
     /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list above `bytes_max`.
     /// The zip crate seeks to that record, and allocates memory for the announced sizes before it reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.charge(SEEK_BYTES)?;
         let offset = self.input.seek(position)?;
         if self.left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
             let mut record = [0; END_ENTRIES_AT + 8];
@@ -110,6 +124,17 @@ mod tests {
         assert_eq!(content, "content");
         let refused = open(archive(300), 16 << 20).err().expect("18 MB of names");
         assert!(refused.to_string().contains("more than 16 MiB"), "{refused}");
+    }
+
+    /// Regression test: searching such a file took three seconds of CPU time per megabyte.
+    #[test]
+    fn stops_searching_a_file_full_of_signatures() {
+        // An end record that announces one entry in a list of zero bytes at offset 0.
+        let end = b"PK\x05\x06\0\0\0\0\x01\0\x01\0\0\0\0\0\0\0\0\0\0\0";
+        let mut file = Cursor::new([b"PK\x01\x02".repeat(100_000), end.repeat(100)].concat());
+        let refused = open(&mut file, 2 << 20).err().expect("too many signatures");
+        assert!(refused.to_string().contains("more than 2 MiB"), "{refused}");
+        assert!(file.position() < 20_000, "searched up to {}", file.position());
     }
 
     /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB of the agent's

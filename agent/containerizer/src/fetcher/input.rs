@@ -1,0 +1,98 @@
+//! Reads the file of an archive until the launch is cancelled.
+//!
+//! Checking between pieces of output is not enough: a decoder can read a whole file without producing any output, for
+//! example if the file consists of empty gzip members.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The file of an archive. Reads and seeks fail once the launch is cancelled.
+pub(super) struct Input {
+    file: File,
+    cancel: Arc<AtomicBool>,
+}
+
+impl Input {
+    pub(super) fn new(file: File, cancel: &Arc<AtomicBool>) -> Input {
+        Input { file, cancel: Arc::clone(cancel) }
+    }
+
+    /// Returns a second handle to the file, and moves the position of both handles to the start.
+    pub(super) fn reopen(&self) -> io::Result<Input> {
+        let mut file = self.file.try_clone()?;
+        file.rewind()?;
+        Ok(Input::new(file, &self.cancel))
+    }
+
+    fn check_cancelled(&self) -> io::Result<()> {
+        match self.cancel.load(Ordering::Relaxed) {
+            true => Err(io::Error::other("the launch was cancelled")),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.check_cancelled()?;
+        self.file.read(buffer)
+    }
+}
+
+impl Seek for Input {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.check_cancelled()?;
+        self.file.seek(position)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::path::Path;
+
+    use super::*;
+    use crate::fetcher::archive::{self, Kind};
+    use crate::fetcher::decoder::{self, LargeArchives};
+    use crate::fetcher::error::FetchFault;
+    use crate::fetcher::tree::Tree;
+    use crate::fetcher::{Context, Limits};
+
+    fn file_with(content: &[u8]) -> File {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(content).unwrap();
+        file.rewind().unwrap();
+        file
+    }
+
+    fn context<'a>(cancel: &'a Arc<AtomicBool>, large_archives: &'a LargeArchives) -> Context<'a> {
+        Context { limits: Limits::default(), hidden: &[], cancel, principal: None, large_archives }
+    }
+
+    #[test]
+    fn cancellation_stops_opening_a_zip_archive() {
+        let (cancel, large_archives) = (Arc::new(AtomicBool::new(true)), LargeArchives::default());
+        let context = context(&cancel, &large_archives);
+        let sandbox = tempfile::tempdir().unwrap();
+        let tree = Tree::open(sandbox.path(), None).unwrap();
+        let mut file = file_with(&b"PK\x01\x02".repeat(1000));
+        let name = Path::new("a.zip");
+        let result = archive::unpack(Kind::Zip, file.try_clone().unwrap(), name, &tree, &context);
+        assert!(matches!(result, Err(FetchFault::Cancelled)), "{result:?}");
+        assert_eq!(file.stream_position().unwrap(), 0, "the file was searched");
+    }
+
+    #[test]
+    fn cancellation_stops_a_decoder_that_produces_no_output() {
+        let (cancel, large_archives) = (Arc::new(AtomicBool::new(false)), LargeArchives::default());
+        let encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        let empty_members = encoder.finish().unwrap().repeat(10_000);
+        let input = Input::new(file_with(&empty_members), &cancel);
+        let mut content = decoder::open(input, &context(&cancel, &large_archives)).unwrap();
+        cancel.store(true, Ordering::Relaxed);
+        let error = content.read_to_end(&mut Vec::new()).unwrap_err();
+        assert!(error.to_string().contains("cancelled"), "{error}");
+    }
+}
