@@ -24,8 +24,10 @@ mod named;
 mod remover;
 mod visible;
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::ops::RangeFrom;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -119,8 +121,17 @@ impl Volumes {
     /// # Errors
     /// Fails if a volume cannot be created. Directories created before the failure remain, empty.
     pub fn make(&self, volumes: &Resources) -> Result<(), VolumeError> {
+        let mut changed = BTreeSet::<PathBuf>::new();
         for volume in volumes.iter() {
-            make(&place(&self.work_dir, volume)?)?;
+            let location = place(&self.work_dir, volume)?;
+            make(&location)?;
+            // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume
+            // survives a power loss.
+            changed.extend(location.path.ancestors().take(4).map(Path::to_path_buf));
+        }
+        // Syncing after all changes lets the file system write them together. Children come before their parents.
+        for path in changed.into_iter().rev() {
+            sync(&path).map_err(|source| VolumeError::Make { path, source })?;
         }
         Ok(())
     }
@@ -128,19 +139,35 @@ impl Volumes {
     /// Moves the directories of destroyed volumes to `volumes/.removed`, and schedules their deletion. A missing
     /// directory is not an error, because an earlier call has already moved it.
     pub fn remove(&self, volumes: &Resources) {
+        let (mut changed, mut to_empty) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = 0_u64..;
         for volume in volumes.iter() {
             let moved = place(&self.work_dir, volume).and_then(|place| {
-                move_away(&place)?;
+                if move_away(&place, &mut names)? {
+                    changed.insert(place.removed.clone());
+                    changed.extend(place.path.parent().map(Path::to_path_buf));
+                }
                 Ok(place.removed)
             });
             match moved {
-                Ok(removed) => self.remover.remove(removed),
+                Ok(removed) => {
+                    to_empty.insert(removed);
+                }
                 // The volume still counts as destroyed, although its directory could not be moved. A new volume with
                 // the same id cannot be created until an operator removes the data.
                 Err(error) => {
                     tracing::error!(%volume, %error, "could not remove the data of a destroyed volume")
                 }
             }
+        }
+        // Sync the source and target directories once, so that the moves survive a power loss.
+        for path in changed {
+            if let Err(error) = sync(&path) {
+                tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes");
+            }
+        }
+        for removed in to_empty {
+            self.remover.remove(removed);
         }
     }
 }
@@ -210,14 +237,6 @@ fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     if !is_empty(path).map_err(failed)? {
         return Err(VolumeError::Occupied { path: path.clone() });
     }
-    // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume survives a
-    // power loss.
-    let mut directory = Some(path.as_path());
-    for _ in 0..4 {
-        let Some(known) = directory else { break };
-        sync(known).map_err(failed)?;
-        directory = known.parent();
-    }
     Ok(())
 }
 
@@ -229,23 +248,23 @@ fn is_empty(path: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(path)?.next().is_none())
 }
 
-fn move_away(place: &VolumeLocation) -> Result<(), VolumeError> {
+/// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the volume is missing.
+fn move_away(place: &VolumeLocation, names: &mut RangeFrom<u64>) -> Result<bool, VolumeError> {
     let path = &place.path;
     let failed = |source: io::Error| VolumeError::Move { path: path.clone(), source };
     match fs::symlink_metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(failed(error)),
         Ok(_) => {}
     }
     fs::create_dir_all(&place.removed).map_err(failed)?;
-    rename_into(path, &place.removed).map_err(failed)?;
-    // Sync both directories, so that the move survives a power loss.
-    sync(&place.removed).and_then(|()| path.parent().map_or(Ok(()), sync)).map_err(failed)
+    rename_into(path, &place.removed, names).map_err(failed)?;
+    Ok(true)
 }
 
-/// Moves an entry atomically to an unused name in a directory on the same file system.
-fn rename_into(path: &Path, directory: &Path) -> io::Result<()> {
-    for number in 0_u64.. {
+/// Moves an entry atomically to the next unused name of `names` in a directory on the same file system.
+fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<()> {
+    for number in names {
         let to = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
             // Another directory that awaits deletion has this name, so try the next number. The loop ends, because the
@@ -310,6 +329,20 @@ mod tests {
         // Removal is idempotent.
         volumes.remove(&one);
         volumes.remove(&one);
+    }
+
+    #[test]
+    fn creates_and_removes_several_volumes_at_once() {
+        let work = tempfile::tempdir().unwrap();
+        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut both = Resources::from(volume("web", "a", ""));
+        both.insert(volume("web", "b", ""));
+        let role = work.path().join("volumes/roles/web");
+        volumes.make(&both).unwrap();
+        assert_eq!(role.read_dir().unwrap().count(), 2);
+        volumes.remove(&both);
+        assert_eq!(role.read_dir().unwrap().count(), 0);
+        deleted(&work.path().join("volumes/.removed"));
     }
 
     #[test]
