@@ -14,6 +14,7 @@
 //! | `reconcile` | RECONCILE_OPERATIONS |
 //! | `agent_changes` | agents that reregister, become unreachable or are removed |
 //! | `operator` | operations that operators request |
+//! | `volume_backlog` | the limit on volumes in pending operations |
 
 mod agent_changes;
 mod operation;
@@ -21,6 +22,7 @@ mod operator;
 mod reconcile;
 mod table;
 mod updates;
+mod volume_backlog;
 
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation, master_to_agent};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -44,6 +46,7 @@ impl Master {
     pub(crate) fn begin_operation(
         &mut self,
         framework: Option<&FrameworkId>,
+        principal: Option<&str>,
         agent_id: &AgentId,
         id: Option<v1::OperationId>,
         operation: &ResourceOperation,
@@ -51,7 +54,9 @@ impl Master {
         let steps = operation.unallocated().conversions();
         let order = self.next_launch_position(agent_id)?;
         let uuid = self.operations.next_uuid(self.term);
-        self.agents.get_mut(agent_id)?.begin_operation(&steps);
+        let agent = self.agents.get_mut(agent_id)?;
+        agent.begin_operation(&steps);
+        agent.operations_mut().volume_backlog.add(&self.operations, principal, operation, uuid);
         let info = v1::offer::Operation { id: id.clone(), ..operation.to_proto() };
         let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);

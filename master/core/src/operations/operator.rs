@@ -77,6 +77,10 @@ impl Master {
         agent.total_after(&steps).map_err(|error| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {error}"))
         })?;
+        let backlog = &agent.operations().volume_backlog;
+        backlog.check(&self.operations, principal, &operation).map_err(|message| {
+            Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
+        })?;
         let acls = Arc::clone(&self.acls);
         let rescindable = |role: &str| may_rescind(&acls, principal, &operation, role);
         self.check_quotas(principal, &operation, &rescindable)?;
@@ -84,7 +88,9 @@ impl Master {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
         self.rescind_for_reservation(now, principal, &operation, &rescindable);
-        let Some((placement, message)) = self.begin_operation(None, id, None, &operation) else {
+        let Some((placement, message)) =
+            self.begin_operation(None, principal, id, None, &operation)
+        else {
             return Err(Refusal::Conflict(format!(
                 "cannot apply the operation: agent '{id}' has been removed"
             )));

@@ -111,6 +111,9 @@ impl Master {
             used: &used,
         };
         validation::operation::check(&operation, &context)?;
+        let principal = framework.acl_principal().map(str::to_owned);
+        let backlog = &agent.operations().volume_backlog;
+        backlog.check(&self.operations, principal.as_deref(), &operation)?;
         let steps = operation.conversions();
         let plain = operation.unallocated().conversions();
         agent.total_after(&plain)?;
@@ -152,6 +155,7 @@ impl Master {
         transaction.resized += resized;
         let begun = self.begin_operation(
             Some(&transaction.framework),
+            principal.as_deref(),
             &transaction.agent,
             message.id.clone(),
             &operation,

@@ -120,6 +120,38 @@ fn limits_memory_of_unacknowledged_operations() {
     assert_eq!(flood(&mut rig, 0..10).len(), 1, "the principal's budget");
 }
 
+/// Returns a CREATE with enough volumes to reach the limit on pending volumes.
+fn create_many() -> Operation {
+    let mut operation = create(volume("0", 1));
+    let volumes = (0..256).map(|number| volume(&number.to_string(), 1));
+    operation.create.get_or_insert_default().volumes = volumes.collect();
+    operation
+}
+
+#[test]
+fn limits_pending_volumes_of_a_framework() {
+    let mut rig = Rig::new();
+    let excess = with_id(create(volume("v", 1)), "excess");
+    rig.accept(vec![reserve("disk:300"), create_many(), excess, reserve("cpus:1")]);
+    assert_eq!(rig.sent().len(), 3, "only the second CREATE is refused");
+    let statuses = rig.take_statuses();
+    assert!(statuses[0].message().contains("256 volumes"), "{statuses:?}");
+}
+
+#[test]
+fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
+    let mut rig = Rig::new();
+    rig.cluster.operate(&rig.agent, reserve("disk:300")).expect("reserved");
+    rig.cluster.operate(&rig.agent, create_many()).expect("created");
+    let refused = rig.cluster.operate(&rig.agent, destroy(volume("0", 1))).expect_err("too many");
+    assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("256 volumes")), "{refused}");
+
+    let sent = rig.sent();
+    rig.finish(&sent[0], 1);
+    rig.finish(&sent[1], 2);
+    rig.cluster.operate(&rig.agent, destroy(volume("0", 1))).expect("destroyed");
+}
+
 #[test]
 fn operations_keep_the_creator_and_path_of_an_existing_volume() {
     let mut forged = volume("v", 100);
