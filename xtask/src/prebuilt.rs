@@ -103,7 +103,7 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     patch.arg("--output").arg(&renamed).arg(&library);
     cargo::run(patch)?;
     std::fs::rename(&renamed, &library).context("cannot replace the library")?;
-    std::fs::rename(&new, directory).context("cannot move the installation")
+    std::fs::rename(&new, directory).context("cannot move RocksDB out of its staging directory")
 }
 
 /// Returns the RocksDB version that the bindings in `Cargo.lock` were made for.

@@ -98,7 +98,7 @@ fn listen(log: &Log, running: &Running) {
 
 fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
     let mut words = order.split(' ');
-    let kind = words.next().context("the command is empty")?;
+    let kind = words.next().context("the benchmark node read an empty command from stdin")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
         ("one", &[left, bytes]) => {

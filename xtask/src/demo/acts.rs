@@ -105,7 +105,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let now = Process::of(before.pid).filter(|now| now.is_same(&before));
     ensure!(now.is_some(), "process {} did not survive", before.pid);
 
-    std::fs::write(&finish, "").context("cannot tell the task to finish")?;
+    std::fs::write(&finish, "").context("cannot ask the demo task to finish")?;
     let status = cluster.wait_child(&mut run, TIMEOUT)?;
     if !status.success() {
         bail!("`mezzo run` ended with {status}: {}", read_all(&mut run.stderr).trim());
