@@ -68,7 +68,8 @@ pub fn mdbook() -> Result<PathBuf> {
             install.args(["--version", MDBOOK_VERSION, "--root"]).arg(&new);
             cargo::run(install)?;
         }
-        std::fs::rename(&new, &directory).context("cannot move the installation")?;
+        std::fs::rename(&new, &directory)
+            .context("cannot move mdBook out of its staging directory")?;
     }
     Ok(directory.join("bin/mdbook"))
 }
