@@ -14,15 +14,15 @@
 //! | `reconcile` | RECONCILE_OPERATIONS |
 //! | `agent_changes` | agents that reregister, become unreachable or are removed |
 //! | `operator` | operations that operators request |
-//! | `volume_backlog` | the limit on volumes in pending operations |
+//! | `backlog` | the limit on volumes in pending operations |
 
 mod agent_changes;
+mod backlog;
 mod operation;
 mod operator;
 mod reconcile;
 mod table;
 mod updates;
-mod volume_backlog;
 
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation, master_to_agent};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -56,7 +56,7 @@ impl Master {
         let uuid = self.operations.next_uuid(self.term);
         let agent = self.agents.get_mut(agent_id)?;
         agent.begin_operation(&steps);
-        agent.operations_mut().volume_backlog.add(&self.operations, principal, operation, uuid);
+        agent.operations_mut().backlog.add(&self.operations, principal, operation, uuid);
         let info = v1::offer::Operation { id: id.clone(), ..operation.to_proto() };
         let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);

@@ -6,7 +6,7 @@ use mezzo_proto::memory_of;
 use mezzo_types::Uuid16;
 
 use super::Operation;
-use super::volume_backlog::VolumeBacklog;
+use super::backlog::Backlog;
 use crate::agents::Agents;
 use crate::frameworks::Frameworks;
 use crate::tasks::LaunchPosition;
@@ -25,7 +25,7 @@ pub(crate) struct Operations {
 }
 
 /// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes this list,
-/// apart from `volume_backlog`.
+/// apart from `backlog`.
 #[derive(Debug, Default)]
 pub(crate) struct OperationsOfAgent {
     /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an
@@ -33,7 +33,7 @@ pub(crate) struct OperationsOfAgent {
     uuids: BTreeMap<LaunchPosition, (Uuid16, String)>,
     /// Memory that the operations use, in bytes, by principal. The empty name stands for callers without a principal.
     bytes: BTreeMap<String, usize>,
-    pub(crate) volume_backlog: VolumeBacklog,
+    pub(crate) backlog: Backlog,
 }
 
 /// Operations of one framework that have an id. Only [`Operations`] changes this list.

@@ -14,9 +14,9 @@ const PENDING_VOLUMES_MAX: usize = 256;
 /// The CREATE and DESTROY operations that this master sent to one agent, each with the principal that requested it.
 /// Operations that have ended stay in the list until the next operation is added.
 #[derive(Debug, Default)]
-pub(crate) struct VolumeBacklog(Vec<(Uuid16, Option<String>)>);
+pub(crate) struct Backlog(Vec<(Uuid16, Option<String>)>);
 
-impl VolumeBacklog {
+impl Backlog {
     /// Checks that the principal may send this operation to the agent now.
     pub(crate) fn check(
         &self,
