@@ -14,7 +14,7 @@
 //! | `reconcile` | RECONCILE_OPERATIONS |
 //! | `agent_changes` | agents that reregister, become unreachable or are removed |
 //! | `operator` | operations that operators request |
-//! | `backlog` | the limit on volumes in pending operations |
+//! | `backlog` | the limits on a principal's pending operations |
 
 mod agent_changes;
 mod backlog;
@@ -56,10 +56,10 @@ impl Master {
         let uuid = self.operations.next_uuid(self.term);
         let agent = self.agents.get_mut(agent_id)?;
         agent.begin_operation(&steps);
-        agent.operations_mut().backlog.add(&self.operations, principal, operation, uuid);
         let info = v1::offer::Operation { id: id.clone(), ..operation.to_proto() };
         let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);
+        agent.operations_mut().backlog.add(principal, &operation);
         let placement = operation.placement();
         let message = ApplyOperation {
             position: Some(order.into()),
@@ -119,6 +119,7 @@ impl Master {
         self.view_operation(uuid);
         self.agents.work_ended(&agent_id);
         let Some(agent) = self.agents.get_mut(&agent_id) else { return };
+        agent.operations_mut().backlog.remove(&uuid);
         if finished {
             agent.confirm_operation(&steps);
             self.persist_total(now, &agent_id);

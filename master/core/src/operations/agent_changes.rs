@@ -49,6 +49,9 @@ impl Master {
                 Some(Some(latest)) if !operation.ended() && is_terminal(latest.state()) => {
                     let latest = operation.reported_status(latest);
                     operation.set_latest(latest, &self.statistics.operations);
+                    if let Some(agent) = self.agents.get_mut(id) {
+                        agent.operations_mut().backlog.remove(&uuid);
+                    }
                     self.view_operation(uuid);
                 }
                 Some(_) => {}

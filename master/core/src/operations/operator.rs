@@ -77,8 +77,7 @@ impl Master {
         agent.total_after(&steps).map_err(|error| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {error}"))
         })?;
-        let backlog = &agent.operations().backlog;
-        backlog.check(&self.operations, principal, &operation).map_err(|message| {
+        agent.operations().backlog.check(principal, operation.kind()).map_err(|message| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
         let acls = Arc::clone(&self.acls);

@@ -112,8 +112,7 @@ impl Master {
         };
         validation::operation::check(&operation, &context)?;
         let principal = framework.acl_principal().map(str::to_owned);
-        let backlog = &agent.operations().backlog;
-        backlog.check(&self.operations, principal.as_deref(), &operation)?;
+        agent.operations().backlog.check(principal.as_deref(), operation.kind())?;
         let steps = operation.conversions();
         let plain = operation.unallocated().conversions();
         agent.total_after(&plain)?;

@@ -120,6 +120,36 @@ fn limits_memory_of_unacknowledged_operations() {
     assert_eq!(flood(&mut rig, 0..10).len(), 1, "the principal's budget");
 }
 
+#[test]
+fn limits_memory_of_pending_operations_per_principal() {
+    let mut rig = Rig::new();
+    let large = labelled(&"k".repeat(500_000), 1);
+    for _ in 0..34 {
+        rig.cluster.operate(&rig.agent, large.clone()).expect("below the limit");
+    }
+    let refused = rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect_err("at the limit");
+    assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("bytes of")), "{refused}");
+    let pending = rig.sent();
+
+    // The framework shares the operator's limit, because neither has a principal.
+    rig.next_offer();
+    rig.accept(vec![reserve("cpus:1")]);
+    assert!(rig.sent().is_empty(), "an operation without an id is refused too");
+
+    rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
+    let principal = Some("other".to_owned());
+    let mut resources = reserved("cpus:1");
+    resources[0].reservations[0].principal.clone_from(&principal);
+    rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, ..capable() });
+    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.next_offer();
+    rig.accept(vec![reserve_all(resources)]);
+    assert_eq!(rig.sent().len(), 1, "another principal is unaffected");
+
+    rig.finish(&pending[0], 1);
+    rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("one operation has ended");
+}
+
 /// Returns a CREATE with enough volumes to reach the limit on pending volumes.
 fn create_many() -> Operation {
     let mut operation = create(volume("0", 1));
