@@ -8,6 +8,10 @@ use mezzo_types::{Resource, ResourceOperation, Resources};
 
 use crate::frameworks::Framework;
 
+/// Maximum length of a volume's role. The agent uses the whole role as one directory name, which Linux limits to this
+/// length.
+const VOLUME_ROLE_BYTES_MAX: usize = 255;
+
 /// Context for validating an operation.
 pub(crate) struct Context<'a> {
     pub(crate) caller: Caller<'a>,
@@ -117,10 +121,17 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
     let taken: BTreeSet<_> = context.total.iter().filter_map(key).collect();
     for volume in volumes.iter() {
         let id = volume.persistence_id().unwrap_or_default();
+        let role = volume.reservation_role().unwrap_or_default();
+        if role.len() > VOLUME_ROLE_BYTES_MAX {
+            return Err(format!(
+                "the role of volume '{id}' has {} bytes: the limit is {VOLUME_ROLE_BYTES_MAX}, because the agent \
+                 names a directory after the role; use a role with a shorter name",
+                role.len()
+            ));
+        }
         if key(volume).is_some_and(|key| taken.contains(&key)) {
             return Err(format!(
-                "the persistence id '{id}' is in use on the agent by another volume of role '{}'",
-                volume.reservation_role().unwrap_or_default()
+                "the persistence id '{id}' is in use on the agent by another volume of role '{role}'"
             ));
         }
         if let Caller::Framework(framework, _) = &context.caller

@@ -183,6 +183,21 @@ fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
 }
 
 #[test]
+fn rejects_volume_whose_role_is_too_long_for_a_directory_name() {
+    let create_in = |role: String| {
+        let mut rig = Rig::new();
+        let mut volume = volume("v", 1);
+        volume.reservations[0].role = Some(role);
+        let disk = v1::Resource { disk: None, ..volume.clone() };
+        rig.cluster.operate(&rig.agent, reserve_all(vec![disk])).expect("reserved");
+        rig.cluster.operate(&rig.agent, create(volume))
+    };
+    create_in("r".repeat(255)).expect("created");
+    let refused = create_in(format!("eng/{}", "r".repeat(252))).expect_err("too long");
+    assert!(matches!(&refused, Refusal::BadRequest(why) if why.contains("256 bytes")), "{refused}");
+}
+
+#[test]
 fn operations_keep_the_creator_and_path_of_an_existing_volume() {
     let mut forged = volume("v", 100);
     let disk = forged.disk.as_mut().expect("a disk");
