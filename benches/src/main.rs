@@ -34,6 +34,7 @@ mod rivals;
 mod simulators;
 mod tracepoints;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
@@ -76,6 +77,11 @@ fn main() -> ExitCode {
         [command, rest @ ..] if command == "log-node" => log::serve(rest),
         [command, ..] if command == mesos::containerizer::NAME => mesos::containerizer::run(),
         [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),
+        [command, other] if command == "against" => {
+            launch::comparison::run(Path::new(other), &Sizes::FULL, &mut |row| {
+                println!("{}", row.line())
+            })
+        }
         arguments => run(arguments),
     };
     match outcome {

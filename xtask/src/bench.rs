@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -23,9 +23,25 @@ const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simula
 /// Benchmarks that need no other binaries.
 const ALONE: [&str; 2] = ["allocator", "log"];
 
+#[derive(clap::Args)]
+pub struct Options {
+    /// Benchmarks to run [default: all]
+    names: Vec<String>,
+    /// Run fewer rounds and do not update docs/benchmarks.md
+    #[arg(long)]
+    quick: bool,
+    /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["names", "quick"])]
+    against: Option<PathBuf>,
+    /// Also write the results to this file as JSON Lines
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+}
+
 /// # Errors
 /// When building or a bench fails, or a result cannot be read or written.
-pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
+pub fn run(options: &Options) -> Result<()> {
+    let Options { names, quick, against, json } = options;
     host::prepare_to_bench()?;
     // Build only these packages: a workspace build would enable test-only features.
     let mut build = cargo::release_command(["build", "--locked", "--release"]);
@@ -37,7 +53,11 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
 
     let program = cargo::released()?.join("mezzo-benches");
     let mut benches = Command::new(&program);
-    benches.args(quick.then_some("--quick")).args(names).stdout(Stdio::piped());
+    match against {
+        Some(other) => benches.arg("against").arg(other),
+        None => benches.args(quick.then_some("--quick")).args(names),
+    };
+    benches.stdout(Stdio::piped());
     let shown = program.display();
     let mut child = benches.spawn().with_context(|| format!("cannot start {shown}"))?;
     let output = child.stdout.take().context("the stdout of the benchmarks is not piped")?;
@@ -54,7 +74,7 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
     if let Some(file) = json {
         write(file, &(lines.join("\n") + "\n"))?;
     }
-    if !quick {
+    if !quick && against.is_none() {
         keep(&lines)?;
     }
     if !status.success() {

@@ -39,7 +39,6 @@ mod test;
 mod verify;
 mod vm;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -106,16 +105,7 @@ enum Command {
     /// Build the Debian package
     Dist(dist::Options),
     /// Run benchmarks and write docs/benchmarks.md
-    Bench {
-        /// Benchmarks to run [default: all]
-        names: Vec<String>,
-        /// Run fewer rounds and do not update docs/benchmarks.md
-        #[arg(long)]
-        quick: bool,
-        /// Also write the results to this file as JSON Lines
-        #[arg(long, value_name = "FILE")]
-        json: Option<PathBuf>,
-    },
+    Bench(bench::Options),
 }
 
 fn main() -> ExitCode {
@@ -138,7 +128,7 @@ fn main() -> ExitCode {
         Command::BuildEbpf { check: true } => ebpf::check(),
         Command::Docs(options) => docs::run(&options),
         Command::Dist(options) => dist::run(&options),
-        Command::Bench { names, quick, json } => bench::run(&names, quick, json.as_deref()),
+        Command::Bench(options) => bench::run(&options),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

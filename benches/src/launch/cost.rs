@@ -3,7 +3,7 @@
 use anyhow::Result;
 use mezzo_tests::Cluster;
 
-use super::{Driver, Sizes};
+use super::Driver;
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::Measurement;
@@ -12,13 +12,12 @@ use crate::tracepoints::{CALLS, Tracefs};
 pub(super) async fn measure(
     driver: &mut Driver,
     cluster: &Cluster,
-    sizes: &Sizes,
+    tasks: usize,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
     let [master, agent, launcher] = super::crowd::daemons(cluster)?;
     driver.run_batch(&["true"], 1).await?;
     let zygote = super::crowd::zygote(cluster)?;
-    let tasks = (sizes.batch * sizes.batches / 2).max(1);
     let row = |name, total: f64, unit, note: &str| Measurement {
         name,
         value: total / tasks as f64,

@@ -4,10 +4,12 @@
 //! - `start`: startup time of the daemons.
 //! - `rate`: completed tasks per second, compared with crun and with minimal launch implementations.
 //! - `cost`: CPU time, system calls, context switches and bytes per task.
+//! - `comparison`: the same costs, compared with another build of Mezzo.
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
 //! - `exec`: the agent's time from launch request to exec.
 //! - `crowd`: exit latency, memory, idle CPU and recovery with a thousand running tasks.
 
+pub mod comparison;
 mod cost;
 mod crowd;
 mod driver;
@@ -20,6 +22,7 @@ use std::future::Future;
 
 use anyhow::{Context, Result};
 use mezzo_tests::{Cluster, Options};
+use tokio::runtime::Runtime;
 
 use crate::result::Measurement;
 pub use driver::Driver;
@@ -80,13 +83,20 @@ impl Sizes {
 /// # Errors
 /// The cluster cannot be started, or a task does not run as expected.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let mut cluster = Cluster::start(options())?;
+    let measured = runtime()?.block_on(all(&mut cluster, sizes, report));
+    measured.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
+}
+
+fn options() -> Options {
     // Advertise more resources than the machine has, so that all tasks fit.
     let resources = "cpus:4000;mem:4000000;disk:4000000".to_owned();
-    let mut cluster = Cluster::start(Options { resources, ..Options::default() })?;
+    Options { resources, ..Options::default() }
+}
+
+fn runtime() -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
-    let measured = runtime.block_on(all(&mut cluster, sizes, report));
-    measured.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
+    runtime.context("cannot start the runtime")
 }
 
 async fn all(
@@ -100,7 +110,8 @@ async fn all(
     report(step("open loop", open_loop::latency(&mut driver, sizes)).await?);
     report(step("request to exec", exec::measure(&mut driver, cluster, sizes)).await?);
     report(step("rate", rate::measure(&mut driver, sizes)).await?);
-    report(step("cost", cost::measure(&mut driver, cluster, sizes)).await?);
+    let tasks = sizes.batch * sizes.batches / 2;
+    report(step("cost", cost::measure(&mut driver, cluster, tasks)).await?);
     report(step("syncs", open_loop::syncs(&mut driver, cluster, sizes)).await?);
     report(step("a crowd", crowd::measure(&mut driver, cluster, sizes)).await?);
     driver.teardown().await

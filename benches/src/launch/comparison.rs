@@ -1,0 +1,67 @@
+//! Compares the cost per task of this build with that of another build (`cargo xtask bench --against`).
+//!
+//! The CPU time of a task varies by more than 10 % from one minute to the next on a shared machine, so two separate
+//! runs cannot show a change of a few percent. Here both builds run at the same time and take turns.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use mezzo_tests::{Cluster, binary};
+
+use super::{Driver, Sizes, cost};
+use crate::result::{Baseline, Measurement, median};
+
+/// The kernel reports CPU time in steps of 10 ms, which is below 1 % of what this many tasks take.
+const TASKS_PER_TURN: usize = 500;
+
+/// Runs the measurements of `cost` in turn on this build and on the program `other`, and reports the medians.
+///
+/// # Errors
+/// A cluster cannot be started, or a task does not run as expected.
+pub fn run(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let clusters = [start(&binary("mezzo")?)?, start(other)?];
+    let [ours, theirs] = super::runtime()?.block_on(take_turns(&clusters, sizes))?;
+    for (ours, theirs) in ours.into_iter().zip(theirs) {
+        let values = |rounds: &[Measurement]| Vec::from_iter(rounds.iter().map(|row| row.value));
+        let (our_values, their_values) = (values(&ours), values(&theirs));
+        let first = ours.into_iter().next().context("no round was measured")?;
+        report(Measurement {
+            value: median(&our_values),
+            baseline: Some(Baseline::paired(&our_values, &their_values)),
+            note: format!("median of {} rounds; baseline: {}", our_values.len(), other.display()),
+            ..first
+        });
+    }
+    Ok(())
+}
+
+fn start(program: &Path) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(super::options())?;
+    cluster.upgrade_to(program.to_owned());
+    let started = cluster.start_master().and_then(|()| cluster.start_agent());
+    started.with_context(|| format!("cannot start a cluster with {}", program.display()))?;
+    Ok(cluster)
+}
+
+/// Returns the measurements indexed by cluster, figure and round.
+async fn take_turns(clusters: &[Cluster; 2], sizes: &Sizes) -> Result<[Vec<Vec<Measurement>>; 2]> {
+    let mut drivers = [
+        Driver::connect(clusters[0].address()).await?,
+        Driver::connect(clusters[1].address()).await?,
+    ];
+    let mut results = [Vec::new(), Vec::new()];
+    for round in 0..sizes.batches {
+        // Each build goes first in every other round, because the kernel is still cleaning up after the previous turn.
+        for side in [round % 2, 1 - round % 2] {
+            let rows = cost::measure(&mut drivers[side], &clusters[side], TASKS_PER_TURN).await?;
+            results[side].resize_with(rows.len(), Vec::new);
+            for (rounds, row) in results[side].iter_mut().zip(rows) {
+                let (build, Measurement { value, unit, note, .. }) =
+                    (["this", "other"][side], &row);
+                eprintln!("  {build} build: {value:.3} {unit}; {note}");
+                rounds.push(row);
+            }
+        }
+    }
+    Ok(results)
+}
