@@ -174,3 +174,24 @@ fn master_prefers_its_own_variable_to_a_shared_one() {
     let stderr = text(&output.stderr);
     assert!(!output.status.success() && stderr.contains("/nowhere/own.pem"), "{stderr}");
 }
+
+#[test]
+fn daemon_adds_022_to_inherited_umask() {
+    for (inherited, expected) in [("000", "Umask:\t0022"), ("007", "Umask:\t0027")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut master = Command::new("sh")
+            .args(["-c", &format!("umask {inherited} && exec \"$@\""), "sh"])
+            .args([env!("CARGO_BIN_EXE_mezzo"), "master", "--port", "0", "--work-dir"])
+            .arg(directory.path())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the shell starts");
+        let mut ready = String::new();
+        BufReader::new(master.stdout.take().expect("piped")).read_line(&mut ready).expect("reads");
+        let status = std::fs::read_to_string(format!("/proc/{}/status", master.id()));
+        master.kill().expect("runs");
+        master.wait().expect("ends");
+        let status = status.expect("reads");
+        assert!(status.contains(expected), "{ready}{status}");
+    }
+}

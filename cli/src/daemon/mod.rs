@@ -6,17 +6,35 @@ pub(crate) mod master;
 mod repair;
 mod variables;
 
+use nix::sys::stat::{Mode, umask};
+
 use crate::arguments::Command;
 use crate::failure::Failure;
 
 /// Same value as `OOMScoreAdjust` in the packaged systemd units.
 const DAEMON_OOM_SCORE: &str = "-900";
 
+/// Permissions that a daemon removes from new files, even if the umask that it inherited allows them.
+const UMASK_MIN: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
+
+fn is_daemon(command: &Command) -> bool {
+    matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_))
+}
+
+/// Adds [`UMASK_MIN`] to the umask if this process is a daemon, so that other users cannot write to its files and
+/// cgroups. Tasks are not affected, because the launcher sets their umask.
+pub(crate) fn restrict_umask(command: &Command) {
+    if is_daemon(command) {
+        let inherited = umask(UMASK_MIN);
+        umask(inherited | UMASK_MIN);
+    }
+}
+
 /// Lowers `oom_score_adj` if this process is a daemon, so that the OOM killer picks other processes first. This matters
 /// because tasks can exhaust the host's memory with allocations that their cgroup limit does not cover, such as netlink
 /// socket queues. Does nothing if an operator has already set a score.
 pub(crate) fn lower_oom_score(command: &Command) {
-    if !matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_)) {
+    if !is_daemon(command) {
         return;
     }
     let path = "/proc/self/oom_score_adj";
