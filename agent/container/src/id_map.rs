@@ -10,6 +10,9 @@ pub const HOST_ID_OF_ROOT: u32 = 0x7000_0000;
 /// Number of user ids, and of group ids, that are mapped into a container's user namespace.
 pub const MAPPED_IDS: u32 = 0x0ff0_0000;
 
+/// A host id that belongs to no user and that no container can use, so it owns no files.
+pub const UNMAPPED_ID: u32 = HOST_ID_OF_ROOT + MAPPED_IDS;
+
 /// Number of host ids that are reserved as owners of user namespaces. They lie directly above the mapped ids.
 const NAMESPACE_OWNERS: u32 = 0x000e_0000;
 

@@ -26,7 +26,9 @@ pub use check::{Check, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
 pub use ending::{Ending, Limitation};
 pub use event::{ContainerEvent, LaunchStage};
-pub use id_map::{HOST_ID_OF_ROOT, MAPPED_IDS, host_id, id_in_container, namespace_owner};
+pub use id_map::{
+    HOST_ID_OF_ROOT, MAPPED_IDS, UNMAPPED_ID, host_id, id_in_container, namespace_owner,
+};
 pub use observed::Observed;
 pub use process::{Namespaces, ProcessSpec, ResourceLimit};
 pub use rootfs::{

@@ -44,6 +44,8 @@ pub enum FetchFault {
     OpenSource(io::Error),
     #[error("the task's user (uid {uid}) has no permission to read the file")]
     NotReadable { uid: u32 },
+    #[error("a task with an image can fetch only local files that all users may read")]
+    NotWorldReadable,
     #[error("the path is not a regular file")]
     NotAFile,
     #[error("files on procfs (/proc) cannot be fetched; read the file in the task itself")]

@@ -4,6 +4,9 @@
 //! user. Files that are hidden from the task are refused even if this user may read them: files on procfs, which show the
 //! environments of other tasks, and the agent's files, including the sandboxes of other tasks.
 //!
+//! A task with an image can fetch only world-readable files. It chooses its own user and groups, and all such tasks share
+//! the same host ids, so these ids must not give access to the host's files.
+//!
 //! All checks use the open file, because the path can change at any time.
 
 use std::fs::{self, File, Metadata};
@@ -12,6 +15,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 
+use mezzo_agent_container::{UNMAPPED_ID, id_in_container};
 use mezzo_agent_sys::{FileAccess, with_file_access};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
@@ -19,6 +23,9 @@ use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use nix::unistd::geteuid;
 
 use super::error::FetchFault;
+
+/// Credentials that have only the permissions that a file grants to all users.
+const ANY_USER: FileAccess<'_> = FileAccess { uid: UNMAPPED_ID, gid: UNMAPPED_ID, groups: &[] };
 
 /// Device and inode numbers, which are the same through every bind mount.
 type Identity = (u64, u64);
@@ -46,11 +53,13 @@ pub(super) fn open(
     };
     // A non-root agent cannot switch users, and its tasks run as the agent's user.
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return open() };
+    let (user, denied) = match id_in_container(user.uid) {
+        Some(_) => (ANY_USER, FetchFault::NotWorldReadable),
+        None => (user, FetchFault::NotReadable { uid: user.uid }),
+    };
     let opened = with_file_access(user, open).map_err(FetchFault::OpenSource)?;
     opened.map_err(|fault| match fault {
-        FetchFault::OpenSource(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            FetchFault::NotReadable { uid: user.uid }
-        }
+        FetchFault::OpenSource(error) if error.kind() == io::ErrorKind::PermissionDenied => denied,
         fault => fault,
     })
 }

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Instant;
 
+use mezzo_agent_container::HOST_ID_OF_ROOT;
 use nix::mount::{MsFlags, mount, umount};
 use sha2::{Digest, Sha256, Sha512};
 use tempfile::TempDir;
@@ -397,6 +398,25 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
     place.fetch_as(&closed, FileAccess { groups: &[12_347], ..TASK }).unwrap();
     // Only a temporary thread assumed the user's permissions; this thread is still root.
     fs::read(&closed).unwrap();
+}
+
+/// Regression test: a task with an image chose the user that owned a private file, and fetched the file.
+#[test]
+fn task_with_image_fetches_only_world_readable_files() {
+    let place = Fixture::new();
+    fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let id = HOST_ID_OF_ROOT;
+    let user = FileAccess { uid: id, gid: id, groups: &[id] };
+    let file = place.source("file", b"content");
+    std::os::unix::fs::chown(&file, Some(id), Some(id)).unwrap();
+
+    fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+    place.fetch_as(&file, user).unwrap();
+    assert_eq!(fs::metadata(place.sandbox().join("file")).unwrap().uid(), id);
+
+    fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
+    let fault = place.fetch_as(&file, user).unwrap_err().fault;
+    assert!(matches!(fault, FetchFault::NotWorldReadable), "{fault}");
 }
 
 const TASK: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] };
