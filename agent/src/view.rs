@@ -110,6 +110,17 @@ pub(crate) struct Located {
     pub(crate) stage: watch::Receiver<TaskStage>,
 }
 
+/// The container of an executor or a command task.
+#[derive(Debug)]
+pub(crate) struct KnownContainer {
+    pub(crate) framework: FrameworkId,
+    /// A command task is its own executor.
+    pub(crate) executor: ExecutorId,
+    pub(crate) container: ContainerId,
+    /// The container's user, if it overrides the framework's user.
+    pub(crate) user: Option<String>,
+}
+
 /// Counts of tasks, executors and resources, for metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counts {
@@ -256,18 +267,23 @@ impl View {
         }))
     }
 
-    /// Returns the framework, executor and container ids of all known containers, including ended containers. A command
-    /// task is its own executor.
-    pub(crate) fn with_containers(&self) -> Vec<(FrameworkId, ExecutorId, ContainerId)> {
+    /// Returns all known containers, including ended containers.
+    pub(crate) fn with_containers(&self) -> Vec<KnownContainer> {
         let state = self.read();
         let of_task = |entry: &Entry| {
-            let TaskView { framework_id, container, executor_id, .. } = &*entry.task;
-            let own = executor_id.is_none().then(|| entry.executor_id())?;
-            Some((framework_id.clone(), own, container.clone()?))
+            let TaskView { framework_id, container, executor_id, info, .. } = &*entry.task;
+            Some(KnownContainer {
+                executor: executor_id.is_none().then(|| entry.executor_id())?,
+                framework: framework_id.clone(),
+                container: container.clone()?,
+                user: info.command.as_ref().and_then(|command| command.user.clone()),
+            })
         };
-        let of_executor = |executor: &ExecutorView| {
-            let ExecutorView { framework_id, executor_id, container, .. } = executor;
-            (framework_id.clone(), executor_id.clone(), container.clone())
+        let of_executor = |executor: &ExecutorView| KnownContainer {
+            framework: executor.framework_id.clone(),
+            executor: executor.executor_id.clone(),
+            container: executor.container.clone(),
+            user: executor.info.command.as_ref().and_then(|command| command.user.clone()),
         };
         let tasks = state.tasks.values().chain(state.completed.iter()).filter_map(of_task);
         let executors = state.executors.values().chain(state.completed_executors.iter());

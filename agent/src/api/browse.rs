@@ -130,7 +130,7 @@ pub(super) async fn handle(
         "/files/browse" => browse(files, caller, query).await,
         "/files/read" => read(files, caller, query).await,
         "/files/download" => download(files, caller, query).await,
-        "/files/debug" => debug(files, query).await,
+        "/files/debug" => debug(files, caller, query).await,
         other => Err(Refusal {
             code: StatusCode::NOT_FOUND,
             message: format!("no endpoint at '{other}'\n"),
@@ -244,15 +244,15 @@ async fn download(
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
-/// Maps the virtual paths of known tasks to their sandbox directories.
-async fn debug(files: &Files, query: Option<&str>) -> Result<Response, Refusal> {
-    let files = files.clone();
+/// Maps the virtual paths of the tasks that the caller may view to their sandbox directories.
+async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, Refusal> {
+    let (files, caller) = (files.clone(), caller.clone());
     let paths = off_the_loop(move || {
         let path = |virtual_path: String| {
             let real = files.place(&virtual_path)?.sandbox;
             Some((virtual_path, Value::String(real.display().to_string())))
         };
-        files.virtual_paths().into_iter().filter_map(path).collect::<serde_json::Map<_, _>>()
+        files.virtual_paths(&caller).into_iter().filter_map(path).collect::<serde_json::Map<_, _>>()
     });
     answer(query, &Value::Object(paths.await?))
 }
@@ -341,9 +341,10 @@ pub fn mode_text(mode: u32) -> String {
 mod tests {
     use std::time::Duration;
 
+    use mezzo_access::Principal;
     use mezzo_agent_containerizer::sandbox::log::LogLocks;
-    use mezzo_agent_core::ViewChange;
-    use mezzo_proto::v1::{AgentId, AgentInfo};
+    use mezzo_agent_core::{TaskStage, TaskView, ViewChange};
+    use mezzo_proto::v1::{AgentId, AgentInfo, CommandInfo, TaskInfo};
 
     use super::*;
     use crate::api::OpenFiles;
@@ -414,6 +415,33 @@ mod tests {
         for (name, kind) in [("a.txt", "text/plain"), ("core", "application/octet-stream")] {
             let answer = get(name, "/files/download", "").await;
             assert_eq!(answer, (200, kind.to_owned(), "sixbyt".to_owned()));
+        }
+    }
+
+    #[tokio::test]
+    async fn debug_hides_tasks_that_caller_may_not_view() {
+        let (_work, files) = sandbox();
+        let command = CommandInfo { user: Some("bob".to_owned()), ..CommandInfo::default() };
+        files.view.apply(ViewChange::Task(Box::new(TaskView {
+            framework_id: "f".into(),
+            task_id: "t".into(),
+            executor_id: None,
+            info: Arc::new(TaskInfo { command: Some(command), ..TaskInfo::default() }),
+            container: Some("c".into()),
+            pid: None,
+            stage: TaskStage::Running,
+            waiting: false,
+            status: None,
+        })));
+        let acls = r#"{"view_tasks": [
+            {"principals": {"values": ["bob"]}, "users": {"values": ["bob"]}},
+            {"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
+        for (name, is_listed) in [("bob", true), ("ann", false)] {
+            let caller = Caller::new(Some(Principal(name.into())), Arc::new(acls.parse().unwrap()));
+            let response = handle(&files, &caller, "/files/debug", None).await;
+            let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.unwrap();
+            let paths: Value = serde_json::from_slice(&body).unwrap();
+            assert_eq!(paths.get(format!("/{RUN}")).is_some(), is_listed, "{name}: {paths}");
         }
     }
 

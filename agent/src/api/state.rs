@@ -14,7 +14,7 @@ use mezzo_types::Resources;
 use super::browse::answer_text;
 use super::statistics::off_the_loop;
 use super::{Context, MESOS_VERSION};
-use crate::view::{Executor, Overview, WaitingTask};
+use crate::view::{Executor, KnownContainer, Overview, WaitingTask};
 
 /// Framework id and executor id.
 type Key = (String, String);
@@ -91,7 +91,7 @@ pub(super) async fn answer(context: &Context, caller: Caller, query: Option<Stri
 fn state(context: &Context, caller: &Caller) -> Vec<u8> {
     let view = &context.view;
     let mut runs = HashMap::new();
-    for (framework, executor, container) in view.with_containers() {
+    for KnownContainer { framework, executor, container, .. } in view.with_containers() {
         let path = format!("/frameworks/{framework}/executors/{executor}/runs/{container}");
         let directory = context.files.place(&path).map(|place| place.sandbox.display().to_string());
         let key = (framework.to_string(), executor.to_string());

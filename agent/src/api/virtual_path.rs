@@ -8,6 +8,7 @@ use mezzo_authorization::Denied;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId};
 
 use super::files::Files;
+use crate::view::KnownContainer;
 
 /// A path in a sandbox.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,10 +28,14 @@ struct Named<'a> {
 }
 
 impl Files {
-    /// Returns two virtual paths for each known container: with `latest` and with the container id.
-    pub(super) fn virtual_paths(&self) -> Vec<String> {
+    /// Returns two virtual paths for each container whose tasks the caller may view: with `latest` and with the container id.
+    pub(super) fn virtual_paths(&self, caller: &Caller) -> Vec<String> {
+        let viewer = self.view.seen_by(caller);
         let mut paths = Vec::new();
-        for (framework, executor, container) in self.view.with_containers() {
+        for KnownContainer { framework, executor, container, user } in self.view.with_containers() {
+            if !viewer.sees_tasks_of(&framework, user.as_deref()) {
+                continue;
+            }
             let runs = format!("/frameworks/{framework}/executors/{executor}/runs");
             paths.push(format!("{runs}/latest"));
             paths.push(format!("{runs}/{container}"));
