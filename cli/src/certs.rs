@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use mezzo_access::{DirectoryError, create_and_check, create_owner_writable};
 use mezzo_sdk::{IdentityFlags, MASTER_NAME};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -12,7 +13,7 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::output::print_text;
 
 /// Validity of the CA certificate. It is long because a new CA must be copied to every machine.
@@ -53,7 +54,7 @@ pub(crate) struct CertsArguments {
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(i64).range(1..=AUTHORITY_DAYS))]
     days: i64,
 
-    /// Directory for the certificates and keys.
+    /// Directory for the certificates and keys. Other users must not be able to change it.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
 }
@@ -77,10 +78,29 @@ fn principal(text: &str) -> Result<String, String> {
 
 pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     let CertsArguments { principal, host, days, dir } = arguments;
+    if let Some(shared) = check_directory(dir)? {
+        warn(&replaceable(&shared));
+    }
     let made = issue(dir, principal, host, *days)?;
     let flags =
         made.flag_values().map(|(name, path)| format!("--{} {path}", name.replace('_', "-")));
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
+}
+
+/// Creates `dir`, and checks it like a daemon's directory. A user who can change `dir` could put their own CA there,
+/// and then run tasks as root. Returns the path for which a daemon would log a warning.
+pub(crate) fn check_directory(dir: &Path) -> Result<Option<PathBuf>, Failure> {
+    create_and_check(dir, create_owner_writable).map_err(|error| match error {
+        DirectoryError::Io(error) => write_failure(dir, &error),
+        DirectoryError::Owner { path, .. } | DirectoryError::WorldWritable(path) => {
+            Failure::new(replaceable(&path)).hint("choose another directory with --dir DIR")
+        }
+    })
+}
+
+/// Returns the message for a path that other users can change.
+pub(crate) fn replaceable(path: &Path) -> String {
+    format!("other users can change '{}', so they could replace the certificates", path.display())
 }
 
 /// Issues a certificate for `principal`, after creating the CA if `dir` has no CA yet. Returns the paths of the

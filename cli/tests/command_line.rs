@@ -1,7 +1,9 @@
 //! Tests of the binary that need no running cluster.
 
+use std::fs::Permissions;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
 fn mezzo(arguments: &[&str], master: Option<&str>) -> Output {
@@ -193,5 +195,20 @@ fn daemon_adds_022_to_inherited_umask() {
         master.wait().expect("ends");
         let status = status.expect("reads");
         assert!(status.contains(expected), "{ready}{status}");
+    }
+}
+
+#[test]
+fn certs_reports_directory_that_other_users_can_change() {
+    for (mode, is_written, report) in
+        [(0o777, false, "error: other users"), (0o775, true, "warning: other users")]
+    {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path();
+        std::fs::set_permissions(path, Permissions::from_mode(mode)).expect("chmod");
+        let output = mezzo(&["certs", "ops", "--dir", path.to_str().expect("UTF-8")], None);
+        let stderr = text(&output.stderr);
+        assert!(stderr.starts_with(report), "{mode:o}: {stderr}");
+        assert_eq!(path.join("ca-key.pem").exists(), is_written, "{mode:o}");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
@@ -62,12 +61,15 @@ struct Identities {
 
 impl Identities {
     fn make(directory: &Path) -> Result<Self, Failure> {
-        check_protected(directory)?;
+        let hint = |failure: Failure| failure.hint("choose another directory with --data-dir DIR");
+        // Unlike `mezzo certs`, also reject a directory that is group-writable or in a home directory.
+        if let Some(shared) = certs::check_directory(directory).map_err(hint)? {
+            return Err(hint(Failure::new(certs::replaceable(&shared))));
+        }
         let directory = directory.join("certs");
         let here = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let issue = |principal, host: &[String]| {
-            certs::issue(&directory, principal, host, CERTIFIED_DAYS)
-                .map_err(|failure| failure.hint("choose another directory with --data-dir DIR"))
+            certs::issue(&directory, principal, host, CERTIFIED_DAYS).map_err(hint)
         };
         Ok(Identities {
             master: issue("master", &here)?,
@@ -242,31 +244,6 @@ fn data_directory(directory: &Path) -> Result<PathBuf, Failure> {
     })
 }
 
-/// Checks that no other user can change or replace the data directory, whose path must be canonical.
-/// Otherwise a local user could put their own certificate authority there, and then run tasks as root.
-/// Unlike [`protected_directory`], this check also rejects home directories and group-writable directories.
-fn check_protected(directory: &Path) -> Result<(), Failure> {
-    const WRITABLE_BY_OTHERS: u32 = 0o022;
-    const STICKY: u32 = 0o1000;
-    let trusted = [0, nix::unistd::geteuid().as_raw()];
-    for path in directory.ancestors() {
-        let metadata = std::fs::symlink_metadata(path).map_err(|error| {
-            Failure::from_error(format!("could not read {}", path.display()), &error)
-        })?;
-        // In a sticky directory such as `/tmp`, users can add entries but cannot replace those of other users.
-        let is_sticky_parent = path != directory && metadata.mode() & STICKY != 0;
-        let is_shared = metadata.mode() & WRITABLE_BY_OTHERS != 0 && !is_sticky_parent;
-        if is_shared || !trusted.contains(&metadata.uid()) {
-            return Err(Failure::new(format!(
-                "users other than root can change {}, so they could replace the certificates",
-                path.display()
-            ))
-            .hint("choose another directory with --data-dir DIR"));
-        }
-    }
-    Ok(())
-}
-
 fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flags, Failure> {
     let line: Vec<OsString> = vec![
         "master".into(),
@@ -398,6 +375,8 @@ mod tests {
             Identities::make(&directory).is_ok()
         };
         assert!(!is_accepted(0o755, 0o1777));
+        assert!(!is_accepted(0o755, 0o1775));
+        assert!(!is_accepted(0o775, 0o755));
         assert!(!is_accepted(0o777, 0o755));
         assert!(is_accepted(0o1777, 0o755));
     }

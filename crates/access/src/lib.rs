@@ -98,7 +98,9 @@ pub use identity::{
 };
 pub use local_server::is_untrusted_peer;
 #[cfg(feature = "server")]
-pub use protected_directory::{DirectoryError, create_owner_writable, protected_directory};
+pub use protected_directory::{
+    DirectoryError, create_and_check, create_owner_writable, protected_directory,
+};
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
 pub use secret_file::SecretFileError;

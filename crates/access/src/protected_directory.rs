@@ -42,14 +42,7 @@ pub fn protected_directory(
     path: &Path,
     create: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<PathBuf, DirectoryError> {
-    let user = geteuid().as_raw();
-    // Check the existing part of the path first, so that nothing is created behind another user's symbolic link.
-    match check(path, user) {
-        Err(DirectoryError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
-        checked => drop(checked?),
-    }
-    create(path)?;
-    if let Some(shared) = check(path, user)? {
+    if let Some(shared) = create_and_check(path, create)? {
         tracing::warn!(
             directory = %path.display(),
             shared = %shared.display(),
@@ -58,6 +51,25 @@ pub fn protected_directory(
         );
     }
     Ok(path.canonicalize()?)
+}
+
+/// Creates and checks a directory like [`protected_directory`], but logs no warning. Instead, returns the first path
+/// that a group or another user may write to.
+///
+/// # Errors
+/// Fails in the same cases as [`protected_directory`].
+pub fn create_and_check(
+    path: &Path,
+    create: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<Option<PathBuf>, DirectoryError> {
+    let user = geteuid().as_raw();
+    // Check the existing part of the path first, so that nothing is created behind another user's symbolic link.
+    match check(path, user) {
+        Err(DirectoryError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
+        checked => drop(checked?),
+    }
+    create(path)?;
+    check(path, user)
 }
 
 /// Creates a directory and its missing parents. Only the owner may write to them, regardless of the umask.
@@ -120,7 +132,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     if is_world_writable(path) {
         return Err(DirectoryError::WorldWritable(path.to_owned()));
     }
-    Ok(shared)
+    Ok(shared.or_else(|| (metadata.mode() & GROUP_WRITABLE != 0).then(|| path.to_owned())))
 }
 
 fn is_world_writable(path: &Path) -> bool {
