@@ -40,7 +40,7 @@ impl Master {
         operation: &ResourceOperation,
         rescindable: &dyn Fn(&str) -> bool,
     ) -> Result<(), Refusal> {
-        if self.quotas.is_empty() {
+        if self.quotas.is_empty() || self.fits_beside_offers(principal, operation) {
             return Ok(());
         }
         self.check_without_offers(principal, operation, &|_| true).map_err(Refusal::Forbidden)?;
@@ -64,6 +64,10 @@ impl Master {
         let Some(change) = ConsumptionChange::of_reservation(operation) else { return };
         for role in change.added.keys() {
             let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let consumed = self.allocator.quota_consumption(role);
+            if quota.limits.iter().all(|(name, limit)| consumed.get(name) <= *limit) {
+                continue;
+            }
             let within = |other: &str| top_level_role(other) == *role && rescindable(other);
             for (offer, offered) in self.offers_to(&within) {
                 let consumed = self.allocator.quota_consumption(role);
@@ -92,7 +96,27 @@ impl Master {
         }
     }
 
-    /// Checks the operation against the quotas as if all offers to `ignored` roles were rescinded.
+    /// Returns whether the operation respects the quotas even if all offers remain. Rescinding an offer only makes more
+    /// room, so the allocator's sums decide this case without a scan of the offers.
+    fn fits_beside_offers(&self, principal: Option<&str>, operation: &ResourceOperation) -> bool {
+        let Some(change) = ConsumptionChange::of_reservation(operation) else { return true };
+        if self.check_limits(principal, &change).is_err() {
+            return false;
+        }
+        let roles = self.quotas.by_role.keys();
+        let mut binding = roles.filter_map(|role| self.binding_quota(principal, role));
+        if binding.all(|quota| quota.guarantees.is_empty()) {
+            return true;
+        }
+        // The reservation must fit into the headroom too. Otherwise it could take an offer that meets a guarantee.
+        let mut needed = self.unmet_guarantees(principal, &change);
+        for added in change.added.values() {
+            needed.add_all(added);
+        }
+        self.allocator.quota_headroom().contains(&needed)
+    }
+
+    /// Checks the operation against the quotas as if all offers to `ignored` roles were rescinded. Scans all offers.
     fn check_without_offers(
         &self,
         principal: Option<&str>,
@@ -160,13 +184,7 @@ impl Master {
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
     ) -> Quantities {
-        let mut missing = Quantities::new();
-        for role in self.quotas.by_role.keys() {
-            let Some(quota) = self.binding_quota(principal, role) else { continue };
-            let mut unmet = quota.guarantees;
-            unmet.subtract_all(&self.consumption_after(role, change));
-            missing.add_all(&unmet);
-        }
+        let mut missing = self.unmet_guarantees(principal, change);
         let mut free = self.allocator.quota_headroom();
         for released in change.released.values() {
             free.add_all(released);
@@ -176,6 +194,23 @@ impl Master {
         }
         missing.subtract_all(&free);
         missing
+    }
+
+    /// Returns the amounts that roles would lack of their guarantees after the change. Only the quotas that bind
+    /// `principal` count.
+    fn unmet_guarantees(
+        &self,
+        principal: Option<&str>,
+        change: &ConsumptionChange<'_>,
+    ) -> Quantities {
+        let mut total = Quantities::new();
+        for role in self.quotas.by_role.keys() {
+            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let mut unmet = quota.guarantees;
+            unmet.subtract_all(&self.consumption_after(role, change));
+            total.add_all(&unmet);
+        }
+        total
     }
 
     /// Returns the consumption of a top-level role with a quota after the change.

@@ -113,3 +113,30 @@ fn quota_limit_does_not_let_tenant_rescind_offer_of_other_role() {
     assert_eq!(refusal.http_code(), 409);
     assert!(!rig.saw_rescind());
 }
+
+#[test]
+fn scans_no_offers_if_quotas_leave_room_for_reservation() {
+    for (mut rig, operation) in [
+        (limited("{}"), reserve("cpus:3")),
+        (guaranteed("{}", 0.5), reserve("cpus:4")),
+        (limited(NO_QUOTA_UPDATES), reserve("mem:1")),
+        (guaranteed(NO_QUOTA_UPDATES, 0.5), reserve_cpu(&["db"])),
+    ] {
+        let operation = ResourceOperation::from_proto(&operation).expect("valid");
+        let rescindable = |role: &str| -> bool { panic!("scanned an offer to '{role}'") };
+        let (now, master) = (rig.cluster.now, &mut rig.cluster.master);
+        master.check_quotas(None, &operation, &rescindable).expect("allowed");
+        master.rescind_for_reservation(now, None, &operation, &rescindable);
+    }
+}
+
+#[test]
+fn rejects_reservation_that_takes_offered_guarantee_of_other_role() {
+    let mut rig = Rig::new();
+    let guarantees = [("cpus".to_owned(), v1::value::Scalar { value: 4.0 })].into();
+    let quotas = vec![QuotaConfig { role: "web".to_owned(), guarantees, ..QuotaConfig::default() }];
+    done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
+    rig.set_acls(NO_QUOTA_UPDATES);
+    let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["db"])).expect_err("guaranteed");
+    assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
+}
