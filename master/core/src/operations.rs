@@ -112,14 +112,12 @@ impl Master {
 
     /// Records an operation's terminal status and updates the agent's resources.
     fn end_operation(&mut self, now: Now, uuid: Uuid16, status: v1::OperationStatus) {
-        let Some(operation) = self.operations.get_mut(&uuid) else { return };
+        let Some(operation) = self.operations.get(&uuid) else { return };
         let finished = status.state() == OperationState::OperationFinished;
-        operation.set_latest(status, &self.statistics.operations);
         let (agent_id, steps) = (operation.agent.clone(), operation.steps.clone());
-        self.view_operation(uuid);
+        self.record_terminal_status(uuid, status);
         self.agents.work_ended(&agent_id);
         let Some(agent) = self.agents.get_mut(&agent_id) else { return };
-        agent.operations_mut().backlog.remove(&uuid);
         if finished {
             agent.confirm_operation(&steps);
             self.persist_total(now, &agent_id);
@@ -128,6 +126,16 @@ impl Master {
         agent.fail_operation();
         let total = self.total_in_flight(&agent_id);
         self.replace_total(now, &agent_id, total);
+    }
+
+    /// Records an operation's terminal status, and removes the operation from its agent's backlog.
+    fn record_terminal_status(&mut self, uuid: Uuid16, status: v1::OperationStatus) {
+        let Some(operation) = self.operations.get_mut(&uuid) else { return };
+        operation.set_latest(status, &self.statistics.operations);
+        if let Some(agent) = self.agents.get_mut(&operation.agent) {
+            agent.operations_mut().backlog.remove(&uuid);
+        }
+        self.view_operation(uuid);
     }
 
     /// Returns the agent's total if all pending operations that are still applicable succeed.

@@ -44,15 +44,11 @@ impl Master {
         let expected: Vec<Uuid16> = agent.operations().iter().copied().collect();
         let mut dropped = Vec::new();
         for uuid in expected {
-            let Some(operation) = self.operations.get_mut(&uuid) else { continue };
+            let Some(operation) = self.operations.get(&uuid) else { continue };
             match reported.get(&uuid) {
                 Some(Some(latest)) if !operation.ended() && is_terminal(latest.state()) => {
                     let latest = operation.reported_status(latest);
-                    operation.set_latest(latest, &self.statistics.operations);
-                    if let Some(agent) = self.agents.get_mut(id) {
-                        agent.operations_mut().backlog.remove(&uuid);
-                    }
-                    self.view_operation(uuid);
+                    self.record_terminal_status(uuid, latest);
                 }
                 Some(_) => {}
                 // The agent no longer reports this operation, but it has ended. Its terminal status only awaits the
@@ -66,9 +62,8 @@ impl Master {
                          the operation"
                     };
                     let status = operation.status(OperationState::OperationDropped, message);
-                    operation.set_latest(status, &self.statistics.operations);
+                    self.record_terminal_status(uuid, status);
                     dropped.push(uuid);
-                    self.view_operation(uuid);
                 }
             }
         }

@@ -63,6 +63,7 @@ impl OperationsOfAgent {
     }
 
     fn remove(&mut self, operation: &Operation, bytes: usize) {
+        // An operation can be forgotten while it is still pending.
         self.backlog.remove(&operation.uuid);
         if let Some((_, principal)) = self.uuids.remove(&operation.order)
             && let Some(used) = self.bytes.remove(&principal)
