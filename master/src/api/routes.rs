@@ -66,8 +66,8 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(scheduler)
         .add_service(link)
         .add_service(operator)
-        .add_service(masters)
-        .add_service(allocation)
+        .add_service(masters.max_decoding_message_size(SMALL_MESSAGE_BYTES))
+        .add_service(allocation.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     let fallback = move |request: Request| dispatch(context.clone(), request);
     routes

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1;
-use mezzo_proto::v1::master::KillTaskRequest;
+use mezzo_proto::v1::master::allocation_client::AllocationClient;
+use mezzo_proto::v1::master::masters_client::MastersClient;
 use mezzo_proto::v1::master::operator_client::OperatorClient;
+use mezzo_proto::v1::master::{AddMasterRequest, ExplainRequest, KillTaskRequest, explain_request};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, ConnectResponse, call, event};
 use mezzo_tests::{Cluster, Daemon, Options};
@@ -218,13 +220,19 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     baseline.await_files(0);
 }
 
-/// The master decodes this request on a thread of the async runtime, so the request must be small.
+/// The master decodes these requests on a thread of the async runtime, so they must be small.
 #[tokio::test]
-async fn rejects_large_kill_task_request() {
+async fn rejects_large_requests_that_hold_only_names() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut client = OperatorClient::new(channel(cluster.address()).await);
-    let task_id = Some(v1::TaskId { value: "t".repeat(8192) });
-    let request = KillTaskRequest { task_id, ..KillTaskRequest::default() };
-    let status = client.kill_task(request).await.expect_err("the request should be rejected");
-    assert_eq!(status.code(), Code::OutOfRange, "{status}");
+    let (channel, name) = (channel(cluster.address()).await, "n".repeat(8192));
+    let task_id = Some(v1::TaskId { value: name.clone() });
+    let kill = KillTaskRequest { task_id, ..KillTaskRequest::default() };
+    let explain = ExplainRequest { subject: Some(explain_request::Subject::Role(name.clone())) };
+    let add = AddMasterRequest { address: name, ..AddMasterRequest::default() };
+    let killed = OperatorClient::new(channel.clone()).kill_task(kill).await.map(drop);
+    let explained = AllocationClient::new(channel.clone()).explain(explain).await.map(drop);
+    let added = MastersClient::new(channel).add(add).await.map(drop);
+    for (method, answer) in [("KillTask", killed), ("Explain", explained), ("Add", added)] {
+        assert_eq!(answer.map_err(|status| status.code()), Err(Code::OutOfRange), "{method}");
+    }
 }
