@@ -78,6 +78,8 @@ fn reconciles_a_repeated_operation_once() {
     assert_eq!(rig.reconcile(&[("op", None); 100]).len(), 1);
 }
 
+/// Several limits, including the limit on pending operations, refuse the same operation. Only the message tells them
+/// apart.
 #[test]
 fn limits_memory_of_unacknowledged_operations() {
     let flood = |rig: &mut Rig, ids: std::ops::Range<usize>| {
@@ -87,24 +89,29 @@ fn limits_memory_of_unacknowledged_operations() {
         resources[0].reservations[0].principal.clone_from(&framework.info().principal);
         resources[0].reservations[0].role = framework.info().roles.first().cloned();
         let large = |id: usize| with_id(operation.clone(), &id.to_string());
+        let mut statuses = Vec::new();
         for first in ids.step_by(10) {
             rig.accept((first..first + 10).map(large).collect());
+            statuses.extend(rig.take_statuses());
             rig.next_offer();
         }
-        rig.sent()
+        (rig.sent(), statuses.pop().expect("a refusal").message().to_owned())
     };
     let mut rig = Rig::new();
-    let sent = flood(&mut rig, 0..40);
-    assert_eq!(sent.len(), 34, "the framework's limit");
+    let (sent, refusal) = flood(&mut rig, 0..40);
+    assert_eq!(sent.len(), 34);
+    assert!(refusal.contains("the framework has"), "{refusal}");
     rig.finish(&sent[0], 1);
     rig.acknowledge("0", 1);
-    assert_eq!(flood(&mut rig, 40..50).len(), 1, "an acknowledgement frees memory");
+    assert_eq!(flood(&mut rig, 40..50).0.len(), 1, "an acknowledgement frees memory");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
     rig.stream = rig.cluster.subscribe(capable());
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
-    assert_eq!(flood(&mut rig, 0..10).len(), 0, "the principal's limit on the agent");
+    let (sent, refusal) = flood(&mut rig, 0..10);
+    assert_eq!(sent.len(), 0);
+    assert!(refusal.contains("the principal has"), "{refusal}");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
     // Use the role `batch` for the second principal, because `web` is too close to the per-role size limit for another
@@ -113,11 +120,13 @@ fn limits_memory_of_unacknowledged_operations() {
     rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
-    assert_eq!(flood(&mut rig, 0..20).len(), 17, "the agent's limit");
+    let (sent, refusal) = flood(&mut rig, 0..20);
+    assert_eq!(sent.len(), 17);
+    assert!(refusal.contains("the agent has"), "{refusal}");
 
     let mut rig = Rig::new();
     *rig.cluster.master.frameworks.budget_bytes_max() = 1 << 20;
-    assert_eq!(flood(&mut rig, 0..10).len(), 1, "the principal's budget");
+    assert_eq!(flood(&mut rig, 0..10).0.len(), 1, "the principal's budget");
 }
 
 #[test]
