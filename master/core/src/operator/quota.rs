@@ -29,8 +29,8 @@ const QUOTAS_BYTES_MAX: usize = 4 << 20;
 /// name in a sorted list, which gets slow with many names.
 const GUARANTEED_NAMES_MAX: usize = 1000;
 
-/// Maximum number of resources, tasks, frameworks and offers that one UPDATE_QUOTA scans. The master repeats the whole
-/// scan for each role in the call.
+/// Maximum number of resources, tasks, executors, frameworks and offers that one UPDATE_QUOTA scans. The master repeats
+/// the whole scan for each role in the call.
 const WORK_MAX: usize = 5_000_000;
 
 /// Quotas by role. Roles without a quota have no entry.
@@ -147,7 +147,9 @@ impl Master {
         let on_agents: usize = self
             .agents
             .iter()
-            .map(|agent| agent.total().iter().count() + agent.tasks().len())
+            .map(|agent| {
+                agent.total().iter().count() + agent.tasks().len() + agent.executors().len()
+            })
             .sum();
         let scanned = on_agents + self.frameworks.iter().count() + self.offers.iter().count();
         let most = (WORK_MAX / scanned.max(1)).max(1);
@@ -179,8 +181,8 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the reservations of the role's subtree, used or not, plus the unreserved resources that its tasks use.
-    /// Offers do not count. Scans all tasks and agents, which is acceptable for rare operator calls.
+    /// Returns the reservations of the role's subtree, used or not, plus the unreserved resources that its tasks and
+    /// executors use. Offers do not count. Scans all tasks and agents, which is acceptable for rare operator calls.
     fn quota_consumption(&self, role: &str) -> Quantities {
         let mut consumed = Quantities::new();
         let present = |agent: &&crate::agents::Agent| !agent.is_unreachable();
@@ -190,6 +192,10 @@ impl Master {
                 !resource.revocable && holder.is_some_and(|holder| is_same_or_subrole(holder, role))
             });
             consumed.add_all(&reserved.quantities());
+            let executors = agent.executors().values();
+            for executor in executors.filter(|executor| is_same_or_subrole(&executor.role, role)) {
+                consumed.add_all(&executor.resources.unreserved().non_revocable().quantities());
+            }
         }
         for framework in self.frameworks.iter() {
             let holding = framework.tasks().iter().filter(|task| task.holds_resources);

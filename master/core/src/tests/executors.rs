@@ -29,7 +29,7 @@ struct World {
     id: v1::FrameworkId,
 }
 
-fn executor(text: &str) -> v1::ExecutorInfo {
+pub(super) fn executor(text: &str) -> v1::ExecutorInfo {
     v1::ExecutorInfo {
         r#type: Some(Type::Custom as i32),
         executor_id: v1::ExecutorId { value: "e".to_owned() },

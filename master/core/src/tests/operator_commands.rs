@@ -240,6 +240,19 @@ fn quotas_are_checked_against_consumption_and_capacity() {
 }
 
 #[test]
+fn quota_consumption_includes_executors() {
+    let mut cluster = Cluster::new();
+    let (stream, id) = cluster.framework(in_role("eng/web"));
+    let (_, agent) = cluster.agent("cpus:8;mem:1024;disk:100");
+    let offers = cluster.take_offers(stream);
+    let executor = Some(super::executors::executor("cpus:1;mem:64;disk:10"));
+    let task = v1::TaskInfo { command: None, executor, ..task("t", &agent, "cpus:2;mem:32") };
+    cluster.launch(stream, &id, &[&offers[0]], vec![task]);
+    refused(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]), "consumes cpus:3 already");
+    done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0), quota("ops", NONE, 0.0)]));
+}
+
+#[test]
 fn supports_deprecated_quota_calls() {
     let mut cluster = Cluster::new();
     cluster.agent("cpus:8;mem:1024");
