@@ -176,7 +176,6 @@ impl fmt::Display for AllowedHostPaths {
 mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-    use std::time::{Duration, Instant};
 
     use mezzo_agent_container::HOST_ID_OF_ROOT;
 
@@ -214,25 +213,25 @@ mod tests {
             .expect_err("other users of an image do not");
     }
 
-    /// Regression test: resolving this path took seconds, while other launches waited.
+    /// Regression test: `canonicalize` looks up the whole prefix again for each component, which took seconds for links
+    /// in a deep directory. Here the prefix exceeds `PATH_MAX`, so such a lookup fails instead of being slow.
     #[test]
-    fn resolves_a_chain_of_links_in_a_deep_directory_quickly() {
+    fn resolves_links_without_looking_up_each_prefix() {
         let directory = tempfile::tempdir().unwrap();
-        let deep = directory.path().join("d/".repeat(500));
-        fs::create_dir_all(deep.join("x")).unwrap();
-        for number in 0..30 {
-            let target = format!("{}{}", "x/../".repeat(800), number + 1);
-            symlink(target, deep.join(number.to_string())).unwrap();
-        }
-        symlink(directory.path().join("d"), deep.join("30")).unwrap();
-        let allowed: AllowedHostPaths = directory.path().to_str().unwrap().parse().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        let deep = format!("{}/", "d".repeat(200)).repeat(12);
+        fs::create_dir_all(at(&deep)).unwrap();
+        symlink(&deep, at("down")).unwrap();
+        let twice_as_deep = at("down").join(&deep);
+        fs::create_dir_all(&twice_as_deep).unwrap();
+        fs::create_dir(at("data")).unwrap();
+        let link = twice_as_deep.join("up");
+        symlink(at("data"), &link).unwrap();
+        link.canonicalize().expect_err("the prefix is too long");
 
-        let start = Instant::now();
-        for _ in 0..20 {
-            let resolved = allowed.resolve(&deep.join("0"), true, &[], user(0)).unwrap();
-            assert_eq!(resolved.path, directory.path().canonicalize().unwrap().join("d"));
-        }
-        assert!(start.elapsed() < Duration::from_secs(8), "{:?}", start.elapsed());
+        let allowed: AllowedHostPaths = directory.path().to_str().unwrap().parse().unwrap();
+        let resolved = allowed.resolve(&link, true, &[], user(0)).unwrap();
+        assert_eq!(resolved.path, at("data").canonicalize().unwrap());
     }
 
     #[test]
