@@ -200,7 +200,8 @@ impl Accounting {
         outcome
     }
 
-    /// Writes a task's map entries. `first` is the pid of a new task's first process, or 0 if that has not started yet.
+    /// Writes a task's entries to the eBPF maps. For a new task, `first` is the pid of its first process, or 0 if that
+    /// process has not started yet.
     fn enter(&self, task: TaskId, grant: &Grant, first: u32) -> Result<(), AdmitError> {
         self.maps.count(task.0)?;
         let granted: &[_] = match &grant.devices {
@@ -212,7 +213,8 @@ impl Accounting {
         let stale = Vec::from_iter(
             all.get(&task.0).into_iter().flatten().filter(|key| !keys.contains(key)).copied(),
         );
-        // Record the keys before inserting them, so that a partial failure can be cleaned up.
+        // Remember the keys before inserting them into the eBPF device map, so that the entries can still be found and
+        // removed if an insertion fails halfway.
         all.entry(task.0).or_default().extend(&keys);
         for (device, key) in granted.iter().zip(&keys) {
             self.maps.allow_device(key, device.access.bits())?;

@@ -50,7 +50,7 @@ impl Pins {
         Some((link, info))
     }
 
-    /// Pins a link, which replaces and detaches any earlier link of the program.
+    /// Pins a program's eBPF link. First unpins the earlier link, if any, which detaches the earlier program.
     pub fn keep_link(&self, program: &str, link: &OwnedFd) -> io::Result<()> {
         self.drop_link(program)?;
         bpf_pin(link.as_fd(), &self.link_path(program))

@@ -23,8 +23,8 @@ pub struct Container {
     pub id: ContainerId,
     /// Principal of the container's framework. Empty for an orphan, and if the framework has no principal.
     pub principal: String,
-    /// The container's resources and limits. For a container that was recovered after an agent restart, the CPU and
-    /// memory limits and the seccomp setting are not restored.
+    /// The container's resources and limits. After an agent restart, this field lacks the CPU and memory limits and the
+    /// seccomp setting of a recovered container.
     pub demand: Demand,
     pub cgroup: ContainerCgroup,
     /// Absolute path on the host. `None` for an orphan: a container that was found without a record.

@@ -141,11 +141,11 @@ impl LauncherLink {
         connection.alive.load(Ordering::Acquire).then(|| Arc::clone(&connection.client))
     }
 
-    /// Shuts down the connected launcher, which refuses while containers are running.
+    /// Asks the connected launcher to shut down. The launcher refuses while containers are running.
     pub(crate) fn shut_down(&self) -> Result<(), ClientError> {
         let current = lock(&self.current);
         let Some(connection) = &*current else { return Ok(()) };
-        // The disconnect is expected, so suppress its warning.
+        // Mark the connection as dead first, so that the expected disconnect is not logged as a warning.
         if !connection.alive.swap(false, Ordering::AcqRel) {
             return Ok(());
         }

@@ -12,7 +12,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `launch` | The pipeline from a specification to a request to the launcher |
-//! | `lifecycle` | One task for each container, until its destruction |
+//! | `lifecycle` | The async task that supervises a container until it is destroyed |
 //! | `recover` | Finds containers after a restart |
 //! | [`isolators`] | Limits, selected by `--isolation` |
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |

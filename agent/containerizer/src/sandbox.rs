@@ -1,8 +1,9 @@
-//! The directory of one run of an executor: where its task starts, and where its output goes.
+//! Sandboxes: the working directories of tasks, which also hold their output. Each container has one sandbox, which
+//! Mesos calls a *run* of an executor.
 //!
-//! `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as Mesos lays it out, with
-//! `runs/latest` a link to the newest run. Directories above the run belong to the agent; the run and what is in it
-//! belong to the task's user. Nothing in the run is ever opened through a link that the task may have put there.
+//! The path is `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as in Mesos,
+//! and `runs/latest` is a symbolic link to the newest run. The sandbox and its contents belong to the task's user, and
+//! the directories above it to the agent. Symbolic links that a task creates never lead the agent out of the sandbox.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
 //! - `collector`, `removal`: sandboxes of ended runs are removed by age and free disk space.

@@ -58,8 +58,8 @@ pub enum SecretError {
 pub enum Secrets {
     #[default]
     Nowhere,
-    /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file, or a directory with one
-    /// file per key. As with volumes, a `/` in a role becomes a space, which no role contains.
+    /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file, or a directory with
+    /// one file per key. A `/` in a role name becomes a space in `ROLE`; role names cannot contain spaces.
     Directory(PathBuf),
     /// A resolver plugin.
     Resolver(Resolver),

@@ -6,12 +6,12 @@
 //! | PATH, MOUNT | the same below the disk's root |
 //!
 //! Mesos uses the root directory of a MOUNT disk as the volume. Mezzo uses a subdirectory, because the root directory
-//! cannot be deleted with the volume. ACLs that tasks set on it and descriptors that they keep open would give access
-//! to the next volume. Tasks could also reach `volumes/.removed`, which holds destroyed volumes.
+//! cannot be deleted with the volume. If a task set an ACL on the root directory or kept it open, the task could access
+//! the next volume on that disk. Tasks could also reach `volumes/.removed`, which holds destroyed volumes.
 //!
-//! As in Mesos, a `/` in a role becomes a space, which no role contains. A destroyed volume is moved atomically to
-//! `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted agent finishes the
-//! deletion. Nothing else ever deletes a volume's data.
+//! As in Mesos, a `/` in a role name becomes a space in the path; role names cannot contain spaces. A destroyed volume
+//! is moved atomically to `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted
+//! agent finishes the deletion. Nothing else ever deletes a volume's data.
 //!
 //! - `link`: a task's volumes in its sandbox;
 //! - `named`, `host_paths`: volumes that are not resources;

@@ -15,10 +15,11 @@
 //!
 //! Sources: Mesos' `src/checks/health_checker.cpp`, `checker.cpp`, `checker_process.cpp` and `src/launcher/executor.cpp`. Mezzo
 //! differs in two ways:
-//! - Checks queue at most `PENDING_UPDATES_MAX` updates. After that, the next acknowledgement triggers the latest result.
+//! - A task queues no check results while it has `PENDING_UPDATES_MAX` unacknowledged status updates. The latest result
+//!   is reported after the next acknowledgement.
 //! - Two runs of a check are at least `INTERVAL_MIN` apart.
 //!
-//! The I/O shell enforces timeouts, because only the I/O shell knows when a check really began and can stop it.
+//! Timeouts are enforced by the I/O layer around the core, which alone knows when a check really began and can stop it.
 
 mod health;
 mod schedule;

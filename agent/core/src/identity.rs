@@ -165,10 +165,11 @@ fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverErro
     }
     match compatibility::check(config.reconfiguration_policy, old, &new) {
         Ok(()) => Ok(true),
-        // `mezzo agent repair` can rebuild a lost identity record, but only with the agent id. Such a record has no
+        // The record was rebuilt by `mezzo agent repair`, which can restore only the agent id. Such a record has no
         // hostname and no old configuration to compare against, so keep the id.
         Err(_) if old.hostname.is_empty() => Ok(true),
-        // No task survives a reboot. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
+        // The configuration changed incompatibly, but the host has rebooted, so no task depends on the old
+        // configuration. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
         Err(_) if record.boot_id != config.boot_id => Ok(false),
         Err(error) => Err(error),
     }

@@ -4,8 +4,8 @@
 //! [`Input`], hands it to [`Core::handle`] with the time, and carries out every [`Effect`] that
 //! [`Core::poll_effect`] returns. The core never reads a clock, draws a random number or waits.
 //!
-//! [`Core`] routes between parts that keep their fields private. Most modules have their part in `table` or `state`, next to the
-//! methods of `Core` that coordinate it with other parts.
+//! [`Core`] coordinates several components, which keep their fields private. Most modules define their component in a
+//! submodule `table` or `state`. The module itself has the methods of `Core` that connect the component to the rest.
 //!
 //! | module | contents |
 //! |---|---|

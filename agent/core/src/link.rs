@@ -61,7 +61,8 @@ impl Core {
         }
     }
 
-    /// Handles the deferred messages, up to the next operation that creates volumes.
+    /// Handles the master's messages that were queued while an operation was creating volumes. Stops when one of these
+    /// messages starts creating volumes too.
     pub(crate) fn dispatch_deferred(&mut self, now: Now) {
         while !self.operations.is_creating_volumes()
             && let Some((id, message)) = self.link.pop_deferred()

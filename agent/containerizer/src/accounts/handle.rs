@@ -204,8 +204,8 @@ impl Accounts {
     pub(crate) fn remove(&self, container: &ContainerId) {
         // Process pending kernel events first: after the removal they could no longer be attributed to the container.
         self.shared.drain();
-        // If eBPF accounting is still being initialized, only remove the container from the table. When initialization
-        // ends, `settle` deletes the eBPF map entries of all containers that are not in the table.
+        // If eBPF accounting is still being initialized, only remove the container from the agent's in-memory table.
+        // When initialization ends, `settle` deletes the eBPF map entries of all containers that are not in that table.
         let stage = self.shared.stage();
         let Some((holder, number)) = self.shared.table().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };

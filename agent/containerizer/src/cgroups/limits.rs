@@ -19,11 +19,11 @@ pub const MIN_CPU_SHARES: u64 = 2;
 /// Minimum memory limit, as in Mesos; below it not even a shell starts.
 pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
 
-/// Limits from this value up mean "unlimited". On v1 the kernel reports that as the largest possible multiple of the page
-/// size.
+/// A limit at or above this value counts as "unlimited". Cgroup v1 reports "unlimited" as a number: the largest
+/// possible multiple of the page size.
 const UNLIMITED_FROM: u64 = 1 << 62;
-/// Largest page size of any supported machine. The kernel rounds limits down to whole pages, so a limit may read back lower
-/// by less than this.
+/// Largest page size of any supported machine, used as the tolerance when a memory limit is read back. The kernel
+/// rounds limits down to whole pages.
 const LARGEST_PAGE: u64 = 64 * 1024;
 
 /// A hard CPU limit: `quota_us` in each `period_us`.

@@ -11,8 +11,8 @@
 //! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
 //! - [`OomWatch`] reports out-of-memory kills from kernel events.
 //!
-//! `cgroups-rs` writes the settings that it handles correctly on both versions. This module implements the rest: weight
-//! conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.
+//! The crate `cgroups-rs` is used for the settings that it handles correctly on both v1 and v2. This module implements
+//! the rest: weight conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.
 //!
 //! Rules that hold everywhere in this module: limits are in place, and read back, before any process enters;
 //! a group that was killed is never used again; nothing outside the agent's root is touched.

@@ -34,7 +34,8 @@ struct ResponseHead {
     location: Option<String>,
 }
 
-/// Returns the final status code. Follows only redirects that lead back to the task; any other redirect is the result.
+/// Runs an HTTP check and returns the final status code. Follows only redirects that lead back to the task. For a
+/// redirect to anywhere else, returns the redirect's own status code.
 pub(super) async fn run_probe(
     target: &Target,
     https: bool,

@@ -74,7 +74,7 @@ pub(super) fn unpack(
         Kind::Tar => decoder::open(input, context)
             .and_then(|content| unpack_tar(Metered::new(content, context), tree, context)),
     };
-    // Decoders report a cancelled read as a damaged archive.
+    // Check for cancellation first, because the decoders report a cancelled read as a damaged archive.
     context.check_cancelled().and(unpacked)
 }
 

@@ -1,8 +1,9 @@
 //! Opening local files for a task.
 //!
-//! A task must not read through the agent what it cannot read itself. The file is opened with the permissions of the task's
-//! user. Files that are hidden from the task are refused even if this user may read them: files on procfs, which show the
-//! environments of other tasks, and the agent's files, including the sandboxes of other tasks.
+//! A task must not be able to fetch a file that it could not read itself. So the agent opens the file with the
+//! permissions of the task's user. It also refuses files that are hidden from the task, even if that user may read
+//! them: files on procfs, which show the environments of other tasks, and the agent's files, including the sandboxes of
+//! other tasks.
 //!
 //! A task with an image can fetch only world-readable files. It chooses its own user and groups, and all such tasks share
 //! the same host ids, so these ids must not give access to the host's files.

@@ -10,14 +10,15 @@
 //! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
 //! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
 //!
-//! A URI is an absolute path, `file://`, `http://` or `https://`. Its content is checked if it ends in `#sha256=HEX` or
-//! `#sha512=HEX`; the fragment is never sent. Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`,
-//! `.txz`, `.tar.zst`, `.gz`, `.zip`) are unpacked beside the file that was fetched, which stays, as with Mesos;
-//! `executable` marks a file executable instead, and `extract: false` leaves it alone. How a tar archive is compressed
-//! is detected from its content. Local files keep their permissions.
+//! A URI is an absolute path, `file://`, `http://` or `https://`. If the URI ends in `#sha256=HEX` or `#sha512=HEX`,
+//! the content is verified against that checksum. This fragment is never sent to the server.
 //!
-//! Everything fetched belongs to the task's user. Local files are opened with that user's
-//! permissions, and files that the task does not see are refused.
+//! Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`, `.txz`, `.tar.zst`, `.gz`, `.zip`) are unpacked
+//! in the sandbox, and the archive file is kept, as in Mesos. A file is not unpacked if its URI has `executable` set or
+//! `extract: false`. The compression of a tar archive is detected from its content.
+//!
+//! All fetched files belong to the task's user. Local files are opened with that user's permissions, and their copies
+//! keep the permission bits. Files that are hidden from the task are refused.
 
 mod archive;
 mod cache;

@@ -112,8 +112,8 @@ impl Checksum {
 /// Number of characters of a URI that a message shows.
 const SHOWN_CHARS_MAX: usize = 300;
 
-/// Returns the start of the URI for messages and logs. Omits the user name, the password and the query, which may hold
-/// a signature.
+/// Returns a shortened URI that is safe for messages and logs. Omits the user name, the password and the query string,
+/// because the query of a signed URL is a credential.
 pub(super) fn redacted(uri: &str) -> String {
     let shown = match uri.split_once("://") {
         None => uri.to_owned(),

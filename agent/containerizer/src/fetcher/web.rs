@@ -1,7 +1,7 @@
 //! HTTP and HTTPS downloads.
 //!
-//! Proxies are those that the agent's environment names: `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy`, as
-//! with curl. A user name and a password in the URL are sent as Basic authentication.
+//! As with curl, the agent's environment variables `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy` select the
+//! proxy. A user name and a password in the URL are sent as Basic authentication.
 
 use std::error::Error;
 use std::io::{self, Read};

@@ -35,8 +35,9 @@ impl Gpus {
         self.inner.assignments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. The
-    /// assignment is exclusive until release, but other containers can queue for the GPUs once destruction begins.
+    /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. No
+    /// other container can use the GPUs until they are released, but other containers can queue for them once this
+    /// container is being destroyed.
     pub fn assign(
         &self,
         container: &ContainerId,

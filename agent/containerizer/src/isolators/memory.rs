@@ -23,7 +23,7 @@ pub struct MemoryIsolator {
 /// The highest OOM score adjustment. The kernel kills processes with this score before all other processes.
 const KILL_FIRST: u32 = 1000;
 
-/// Headroom above the current usage when a limit is lowered.
+/// Bytes that a lowered hard memory limit stays above the container's current usage.
 const SPARE_BYTES: u64 = 16 << 20;
 
 impl MemoryIsolator {

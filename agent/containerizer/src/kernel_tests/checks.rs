@@ -123,7 +123,8 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     f.finish().await;
 }
 
-/// Plants the program `id` in the sandbox, and points `PATH` to it in the memory of process 1 and of the task itself.
+/// Python attack that plants a fake `id` program in the sandbox. It then overwrites `PATH` in the memory of process 1
+/// and of the task itself, so that `PATH` leads to the fake program.
 const REPLACE_PATH: &str = r#"
 import os, time
 open('id', 'w').write('#!/bin/sh\nexit 7\n'); os.chmod('id', 0o755)

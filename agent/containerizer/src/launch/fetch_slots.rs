@@ -266,7 +266,7 @@ mod tests {
         tokio::time::timeout(Duration::from_millis(20), slots.acquire(framework, None)).await
     }
 
-    /// Guards against a principal that registers many frameworks and takes all their slots with downloads that never
+    /// A principal must not be able to take all download slots by registering many frameworks whose downloads never
     /// end.
     #[tokio::test]
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {

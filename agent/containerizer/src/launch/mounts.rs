@@ -42,7 +42,7 @@ pub(super) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// Returns the mounts. A mount comes after all mounts that contain its mount point. Blocks briefly.
+    /// Returns the container's mounts, parents first: `/a` comes before `/a/b`. Blocks briefly.
     pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
         let mut mounts = Vec::new();
         // Mount persistent volumes only in a container with an image. Other containers reach their volumes through

@@ -1,9 +1,9 @@
 //! The launch steps that only containers with images need: protecting the images from garbage collection, creating the
 //! writable layer and obtaining a user namespace.
 //!
-//! This work runs on a second thread while the sandbox is created, so it does not delay the start. That thread would
-//! finish early, so it also creates the container's cgroup. A launch without images uses one thread, which costs less
-//! CPU time.
+//! This work runs on a second thread while the first thread creates the sandbox, so it does not delay the start. The
+//! second thread has less to do, so it also creates the container's cgroup. A launch without images uses only one
+//! thread, which costs less CPU time.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -36,12 +36,13 @@ impl Provisioning {
         if launch.images.is_empty() {
             return Provisioning::default();
         }
-        // The hierarchies of a cgroup depend on the mechanism that restricts device access, so that must be known.
+        // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
+        // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
         let (created, cgroup) = shared.device_guard.get().map(|_| oneshot::channel()).unzip();
         let (provisioned, user_namespace) = oneshot::channel();
         let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
         task::spawn_blocking(move || {
-            // Ignore a closed channel: nobody waits for the result if the agent is stopping.
+            // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
             if let Some(created) = created {
                 let cgroup = shared.cgroups.create(id.as_str());
                 let _ = created.send(cgroup.map_err(LaunchError::at(LaunchStage::Isolate)));

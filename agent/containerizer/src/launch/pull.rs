@@ -74,7 +74,7 @@ async fn credentials(
     image: &ImageRequest,
 ) -> Result<Option<Vec<u8>>, LaunchError> {
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
-    // Take a fetch slot, because a secret resolver may be as slow as a download.
+    // Count this lookup towards the limit on concurrent downloads, because a secret resolver may be just as slow.
     let slots = &shared.launch_limits.fetches;
     let _turn = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
     let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));

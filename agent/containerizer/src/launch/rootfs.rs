@@ -45,7 +45,7 @@ pub(super) fn add(
             Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
             None => target.into(),
         };
-        // If the host lacks the file, the container has an empty file.
+        // If the host lacks the file, skip the mount. The container then sees the empty file that is the mount point.
         if let Ok(source) = source.canonicalize() {
             let source = Some(MountSource::Path(path_bytes(source)));
             process.mounts.push(Mount {

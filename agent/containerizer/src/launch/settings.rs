@@ -61,8 +61,8 @@ fn set_namespaces(
     if request.host_pid_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's PID namespace", NEEDS_PRIVILEGED));
     }
-    // Like the PID namespace, the host's IPC namespace needs permission: shared memory segments that the task creates
-    // there would outlive the task.
+    // Restrict sharing the host's IPC namespace too, because shared memory segments that the task creates there would
+    // outlive the task.
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }

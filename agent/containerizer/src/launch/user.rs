@@ -52,7 +52,8 @@ pub enum UserError {
 }
 
 impl User {
-    /// Looks up a task's user. Rejects the master's user, who could control the agent.
+    /// Looks up a task's user. Rejects the non-root user that runs the master on this machine (`master_user`), because
+    /// a task of that user could take over the master, and through the master the agent.
     pub fn of_task(name: &str, master_user: Option<u32>) -> Result<Self, UserError> {
         Self::find(name)?.for_task(master_user)
     }

@@ -15,8 +15,8 @@
 //! writable only by root, with its start position and the number of bytes collapsed before it.
 //!
 //! # Crashes
-//! The steps are: copy to a draft and sync it, punch a hole in the head, rename the draft to `.1`, and collapse the
-//! hole. The files themselves show how far an interrupted rotation got:
+//! A rotation has four steps: copy the head to a temporary file (the *draft*) and sync it, punch a hole in the head,
+//! rename the draft to `.1`, and collapse the hole. The files themselves show how far an interrupted rotation got:
 //!
 //! | draft | head | recovery |
 //! |---|---|---|
@@ -290,7 +290,7 @@ impl Log {
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
         let facts = self.file.metadata()?;
-        // The task deleted the file, so do not leave rotated files of it behind.
+        // Do not rotate a file that the task has deleted, so that its content does not reappear in rotated files.
         if facts.nlink() == 0 {
             return Ok(false);
         }

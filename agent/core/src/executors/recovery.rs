@@ -8,8 +8,10 @@
 //! | terminating | running | the grace period restarts; SUBSCRIBE is answered with SHUTDOWN |
 //! | any | ended | tasks end with `TASK_FAILED`, and `REASON_EXECUTOR_TERMINATED` or the exceeded limit |
 //!
-//! Queued tasks are delivered after the restart. A delivered task that has no update and is missing from SUBSCRIBE never reached
-//! the executor; it ends with `TASK_DROPPED`, as in Mesos.
+//! A framework that is not partition-aware gets the state in parentheses.
+//!
+//! Queued tasks are delivered after the restart. If a task was sent to the executor, has no status update and is
+//! missing from SUBSCRIBE, it never reached the executor. It ends with `TASK_DROPPED`, as in Mesos.
 
 use std::collections::BTreeMap;
 

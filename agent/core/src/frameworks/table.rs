@@ -150,8 +150,8 @@ impl Frameworks {
     }
 
     /// Checks that a framework may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
-    /// executor takes one. A principal may not end up with more slots than are free before the launch. One principal
-    /// can therefore take only about half of the slots, which leaves room for other principals.
+    /// executor takes one. The slots that the framework's principal would hold after the launch must not outnumber the
+    /// slots that are free now. One principal can therefore take only about half of the slots.
     pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {

@@ -20,7 +20,7 @@ pub enum RecoverError {
         field: String,
         was: String,
         is: String,
-        /// A further way to fix the error, ending with ", ". Empty if there is no further way.
+        /// An additional suggestion that is inserted into the error message. It is empty or ends with ", ".
         other_fix: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
