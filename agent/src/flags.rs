@@ -459,7 +459,7 @@ impl Flags {
         })
     }
 
-    /// Returns the rules that decide which requests from web pages in a browser the agent's port answers.
+    /// Returns the rules for accepting or rejecting requests that a browser sends to the agent on behalf of a web page.
     pub(crate) fn page_rules(&self) -> PageRules {
         self.pages.rules(self.ip, self.hostname.as_deref())
     }

@@ -47,7 +47,7 @@ const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Backoff after the agent has tried all masters without finding the leader. The first delay is short, because
 /// elections and master restarts finish quickly.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
-/// After a link that lasted this long, the agent reconnects without backoff.
+/// If a connection to the master lasted at least this long, the agent reconnects without backoff.
 const GOOD_LINK: Duration = Duration::from_millis(500);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -607,7 +607,8 @@ mod tests {
         assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link == first));
     }
 
-    /// The attack: executors overflow the queue with empty messages, so that the agent loses its link.
+    /// Simulates an attack: executors try to overflow the send queue with empty messages, which would close the agent's
+    /// connection to the master.
     #[tokio::test]
     async fn empty_executor_messages_do_not_close_link() {
         let (outgoing, _waiting) = mpsc::channel(OUTGOING_MAX);

@@ -143,7 +143,7 @@ fn read_view(view: &View, readings: &mut Readings) {
         readings.gauge(format!("slave/{name}_used"), used);
         let percent = if total > 0.0 { used / total } else { 0.0 };
         readings.gauge(format!("slave/{name}_percent"), percent);
-        // Nothing is oversubscribed, so no resource is revocable.
+        // Mezzo does not oversubscribe resources, so Mesos' gauges for revocable resources are always zero.
         for part in ["total", "used", "percent"] {
             readings.gauge(format!("slave/{name}_revocable_{part}"), 0.0);
         }

@@ -380,7 +380,8 @@ impl Recovered {
         let Prepared { clock, access, masters, work_dir, records, listener, address, .. } =
             prepared;
         let Access { authenticator, acceptor, tokens, agent_key } = access;
-        // Fill the view before serving: clients would assume that a missing task has ended.
+        // Copy the recovered state into the view, from which the API answers, before serving requests. Otherwise
+        // clients would not find their tasks and would assume that they have ended.
         let view = View::default();
         for change in core.take_views() {
             view.apply(change);

@@ -229,11 +229,11 @@ impl View {
         self.read().agent.as_deref().cloned()
     }
 
-    /// Finds the latest run of a task. Without `framework`, the task id must be unique. Ignores tasks that the caller
-    /// may neither view nor read the files of.
+    /// Finds the latest run of a task. Without `framework`, the task id must be unique. Considers a task only if the
+    /// caller may view it or read its files.
     ///
     /// # Errors
-    /// Several frameworks have a task with this id.
+    /// Fails if several frameworks have a task with this id.
     pub(crate) fn locate(
         &self,
         caller: &Caller,

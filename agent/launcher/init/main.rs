@@ -120,8 +120,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
-    // Becomes `Some` when SIGTERM arrives, with the most recently allocated pid at that time. Processes with a higher
-    // pid started after the signal was forwarded, so they have not received it.
+    // When SIGTERM arrives, `asked` is set to the most recently allocated pid. Processes with a higher pid started
+    // after the signal was forwarded, so they have not received it.
     let mut asked = None;
     let mut ending = None;
     loop {

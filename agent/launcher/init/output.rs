@@ -55,7 +55,7 @@ impl Output {
     }
 
     /// Copies output to the log files until the signalfd `signals` or the socket `agent` is readable or closed. Returns
-    /// true if `agent` is. Pass a negative `agent` to wait only for signals.
+    /// true if `agent` is readable or closed. Pass a negative `agent` to wait only for signals.
     pub fn copy_until(&mut self, signals: i32, agent: i32) -> bool {
         loop {
             let [stdout, stderr] = self.readers;

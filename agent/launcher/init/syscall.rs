@@ -237,7 +237,7 @@ impl PollFd {
 pub fn poll(files: &mut [PollFd], waits: bool) {
     let now = [0u64; 2];
     let timeout = if waits { core::ptr::null() } else { &raw const now };
-    // SAFETY: the kernel reads and writes the records, and reads sixteen bytes of the time-out, if there is one.
+    // SAFETY: the kernel reads and writes `files`, and reads the 16-byte timeout unless its pointer is null.
     unsafe { call(number::PPOLL, [files.as_mut_ptr() as usize, files.len(), timeout as usize, 0]) };
 }
 

@@ -13,8 +13,8 @@ use crate::wire::EnterCall;
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
     /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
-    /// Host ids stay safe after a downgrade: an older launcher ignores `user_namespace`, so it would run a command with
-    /// the container's id 0 as the host's root.
+    /// Storing the ids that the container sees would be unsafe after a downgrade: an older launcher ignores
+    /// `user_namespace`, so it would take the container's uid 0 for the host's root.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]

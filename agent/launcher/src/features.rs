@@ -97,8 +97,9 @@ impl fmt::Display for Features {
     }
 }
 
-/// Replaces the launcher's error `message` with a "launcher is too old" message if it refused a request for that
-/// reason. This runs in the agent, because an older launcher does not know the names of the features that it lacks.
+/// Returns a "launcher is too old" message if the launcher refused a request because it lacks a feature or does not
+/// know the request type. Otherwise returns `message`. This runs in the agent, because an older launcher does not know
+/// the names of the features that it lacks.
 pub(crate) fn explain_refusal(message: String, unsupported: Features) -> String {
     let missing = match (unsupported.is_empty(), message == UNKNOWN_REQUEST) {
         (false, _) => unsupported.to_string(),

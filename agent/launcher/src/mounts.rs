@@ -20,13 +20,13 @@ use nix::unistd::{Gid, Uid, fchdir, fchownat, setfsgid, setfsuid, setgroups};
 
 use crate::overlay::Overlays;
 
-/// Maximum number of mounts of a container. Each source is an open file until it is attached.
+/// Maximum number of mounts of a container. The source of each mount takes a file descriptor until it is mounted.
 const MOUNTS_MAX: usize = 512;
 
 /// Owners of the mount points that have to be created.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Owners {
-    /// Host ids of the container's user, who owns the sandbox.
+    /// Host uid and gid of the container's user, who owns the sandbox.
     pub user: (u32, u32),
     /// Host id of root in the container.
     pub root: u32,

@@ -15,8 +15,8 @@ use crate::mounts::descriptor_path;
 /// Directory of the secret files in the sandbox.
 pub const SECRETS: &str = ".secrets";
 
-/// Writes the secrets to a ramfs in the working directory that only the given user can read. A ramfs is never swapped
-/// to disk, and disappears with the mount namespace.
+/// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it so that only the given user can
+/// read them. A ramfs is never swapped to disk, and disappears with the mount namespace.
 pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a

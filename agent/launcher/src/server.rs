@@ -421,8 +421,8 @@ impl Server {
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
         }
-        // Check the limit of open files. Each container needs one for its exit file, and one for its status pipe until
-        // its command runs.
+        // Check the limit of open files. The launcher holds each container's exit file open, and also its status pipe
+        // until the command has started.
         let (_, files) = self.child_context.open_files;
         let held = self.table.live() + self.launching.len();
         if held as u64 + RESERVED_FILES >= files {

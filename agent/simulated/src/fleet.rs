@@ -73,7 +73,7 @@ impl Tally {
     }
 }
 
-/// Agents that run until this is dropped.
+/// A set of running simulated agents. Dropping this value stops them.
 #[derive(Debug)]
 pub struct Fleet {
     registered: watch::Receiver<u32>,

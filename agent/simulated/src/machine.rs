@@ -117,7 +117,7 @@ impl Machine {
                         Input::Container(ContainerEvent::Checked { container, kind, outcome }),
                     );
                 }
-                // There are no directories to make.
+                // A simulated agent creates no directories for persistent volumes, so report success at once.
                 Effect::MakeVolumes { operation, .. } => {
                     self.core.handle(now, Input::VolumesMade { operation, outcome: Ok(()) });
                 }

@@ -200,8 +200,8 @@ mod tests {
         (executors, stream, response.await.unwrap().unwrap().into_body().into_data_stream())
     }
 
-    /// The attack: a framework sends one large message to each of its executors, and each stream keeps a buffer of that
-    /// size.
+    /// Simulates an attack: a framework sends one large message to each of its executors. The agent would run out of
+    /// memory if each gRPC stream kept a buffer of that size.
     #[tokio::test]
     async fn stream_keeps_no_memory_of_sent_event() {
         let (mut executors, stream, mut body) = subscribed(Vec::new()).await;
@@ -218,7 +218,8 @@ mod tests {
         assert_eq!(sent, Some(connect_response::Message::Event(event)));
     }
 
-    /// The attack: an executor sends calls whose errors repeat a huge id, and reads no results.
+    /// Simulates an attack on the agent's memory: an executor sends calls whose error messages quote a huge id, and
+    /// never reads the results.
     #[tokio::test]
     async fn truncates_message_of_result() {
         let status = v1::TaskStatus {

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
     use crate::view::View;
 
-    /// The attack: peers without a token fill the agent's memory budget with large bodies.
+    /// Simulates an attack: peers without a token send large request bodies to fill the agent's memory budget.
     #[tokio::test]
     async fn rejects_call_without_token_before_reading_its_body() {
         let tokens = Some(ExecutorTokens::new(b"secret"));

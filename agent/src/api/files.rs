@@ -177,9 +177,9 @@ impl Files {
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access the run that was found. The
-    /// caller is also checked if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
-    /// A denied caller that may not view the sandbox's tasks gets the same result as for an unknown executor.
+    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access it. The check runs even if the
+    /// sandbox is missing, so a denial does not reveal whether the sandbox exists. If the caller may not view the
+    /// sandbox's tasks either, the result is the same as for an unknown executor.
     pub(super) fn find_authorized_run(
         &self,
         caller: &Caller,

@@ -280,7 +280,7 @@ mod tests {
         }
     }
 
-    /// The attack: a principal without permissions queues small calls that are huge once they are decoded.
+    /// Simulates an attack: a principal without permissions queues small calls that are huge once they are decoded.
     #[tokio::test]
     async fn counts_decoded_call_in_memory_budget() {
         let (context, caller) =

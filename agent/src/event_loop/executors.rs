@@ -307,7 +307,8 @@ mod tests {
         );
     }
 
-    /// The attack: an executor sends large calls and disconnects, while a full disk delays all answers.
+    /// Simulates an attack on the agent's memory: an executor sends large calls and disconnects, while a full disk
+    /// delays all answers.
     #[tokio::test]
     async fn bounds_memory_of_abandoned_calls() {
         let (handle, mut messages) = ExecutorHandle::new();

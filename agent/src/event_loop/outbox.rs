@@ -61,8 +61,8 @@ impl<E> Outbox<E> {
         self.waiting.is_empty()
     }
 
-    /// Removes and returns the effects that `is_urgent` selects, although their writes are not durable. Visits all waiting effects in
-    /// order.
+    /// Removes and returns the effects that `is_urgent` selects, without waiting for their checkpoint writes. Calls
+    /// `is_urgent` for every waiting effect, oldest first.
     pub(crate) fn release_early(&mut self, mut is_urgent: impl FnMut(&E) -> bool) -> Vec<E> {
         let mut urgent = Vec::new();
         for (after, effect) in std::mem::take(&mut self.waiting) {

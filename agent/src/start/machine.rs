@@ -91,7 +91,7 @@ pub(crate) fn resources(
     Ok(resources)
 }
 
-/// Removes port 0, because binding it yields an arbitrary free port.
+/// Removes port 0 from a `ports` resource, because binding port 0 yields an arbitrary free port.
 fn without_port_0(resource: &mut Resource) {
     if let Value::Ranges(ports) = &mut resource.value
         && resource.name.as_str() == "ports"

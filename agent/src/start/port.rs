@@ -23,8 +23,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Listens on `address`. Returns the listener and the socket that reserves its port.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<(TcpListener, OwnedFd)> {
     let socket = match bind(address, false) {
-        // Check that no process listens before sharing the port. Otherwise two agents would each get half of the
-        // connections.
+        // The port is in use, possibly only by the launcher's reservation. Share it with `SO_REUSEPORT` only if no
+        // process listens on it. Otherwise two agents would each get half of the connections.
         Err(error)
             if error.kind() == ErrorKind::AddrInUse && refuses_connections(address).await =>
         {

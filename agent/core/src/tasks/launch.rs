@@ -128,8 +128,8 @@ impl Core {
         }
     }
 
-    /// Checks the framework's limits before a launch: `count` new tasks and executors of `bytes` in total, and their
-    /// status updates, must fit.
+    /// Checks that a launch stays within the framework's limits on unacknowledged status updates, memory and tasks. The
+    /// launch adds `count` tasks and executors, which take `bytes` of memory in total.
     pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,
@@ -164,7 +164,7 @@ impl Core {
         }
         // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without
         // storing it. Otherwise a framework that never acknowledges could pile up rejections without limit. If the
-        // update is lost, the master ends the task at the next registration, which does not list it.
+        // update is lost, the master ends the task when the agent next registers without it.
         changes.extend(self.remove_task(key));
         self.output.persist(changes);
         self.send_status_once(key, status, self.output.position());

@@ -133,7 +133,7 @@ impl Task {
         self.abandoned
     }
 
-    /// Returns whether the task has an executor and was not sent to it.
+    /// Returns whether the task has an executor, but has not been sent to that executor yet.
     pub(crate) fn is_undelivered(&self) -> bool {
         self.assignment().is_some_and(|assignment| !assignment.delivered)
     }
@@ -201,7 +201,7 @@ impl Task {
         changed
     }
 
-    /// Keeps a status without its data, which only the framework needs.
+    /// Stores `status` as the task's latest status. Omits its `data` field, which only the framework needs.
     pub(super) fn remember_status(&mut self, status: &v1::TaskStatus) {
         let mut latest = v1::TaskStatus { data: None, ..status.clone() };
         self.latest_bytes = memory_of(&latest);

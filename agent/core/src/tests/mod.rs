@@ -1,5 +1,5 @@
-//! Test harness: a core with a simulated shell, which keeps the checkpoint records and the links, and formats each
-//! effect as one line of text.
+//! Test harness: runs the agent's core with simulated I/O. The harness keeps the checkpoint records and the links to
+//! the master, and formats each effect as one line of text.
 
 mod checks;
 mod disk_space;

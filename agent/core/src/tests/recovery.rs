@@ -40,7 +40,7 @@ fn recovers_running_tasks_and_exact_exits() {
     check(running, None, "persist t ENDED [STARTING RUNNING FAILED]\ndestroy after 1");
 }
 
-/// The API shows the task before the writes of the recovery are durable.
+/// After a restart, the API shows a recovered task at once, without waiting for checkpoint writes.
 #[test]
 fn recovered_view_is_available_before_writes() {
     let mut world = World::registered();

@@ -231,7 +231,7 @@ impl Updates {
         self.streams.disconnected();
     }
 
-    /// Resends every update in flight.
+    /// Resends the updates that were sent but not acknowledged. Call it after reconnecting to the master.
     pub(crate) fn resume(&mut self, now: Now) {
         self.streams.connected(now);
     }

@@ -130,8 +130,8 @@ impl Plan {
         self.steps.iter().map(Step::size).fold(0, u64::saturating_add)
     }
 
-    /// Returns the total compressed size of the layers that the store does not have yet. A registry layer that was
-    /// stored only from a different blob or host counts as missing too.
+    /// Returns the total compressed size of the layers that the store does not have yet. When pulling from a registry,
+    /// a stored layer also counts as missing unless it was verified against the same blob from the same host.
     pub(super) fn missing_bytes(&self, store: &ImageStore) -> u64 {
         let is_missing = |step: &&Step| match step.origin() {
             Some(origin) => store.layer_from(step.ids.chain_id, origin).is_none(),

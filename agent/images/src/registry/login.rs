@@ -94,8 +94,8 @@ impl Endpoint {
     }
 
     /// Returns whether a token from the token service `service` may be sent on to the registry. The service must use
-    /// HTTPS or be trusted. Otherwise a hostile registry could name a cloud's metadata service, which uses plain HTTP,
-    /// and so obtain the machine's cloud tokens.
+    /// HTTPS or be trusted. Otherwise a hostile registry could obtain the machine's cloud tokens by naming the cloud's
+    /// metadata service, which uses plain HTTP, as its token service.
     fn may_forward_token(&self, service: &Url) -> bool {
         service.scheme() == "https" || self.trusts(service.host_str().unwrap_or_default())
     }

@@ -56,7 +56,8 @@ impl ImageStore {
         };
         let stale = recovery.load(&records)?;
         if !stale.is_empty() {
-            // Sync the deletion of the stale records now, because new layers and files may reuse their numbers.
+            // Sync the deletion of the stale records now. New layers and files may reuse the numbered paths that these
+            // records name, so a power loss must not restore the records.
             records.write_and_sync(stale)?;
         }
         recovery.sweep()?;

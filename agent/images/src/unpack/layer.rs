@@ -146,8 +146,8 @@ impl<'a> LayerWriter<'a> {
     }
 
     /// Opens the directory `path`, following this layer's symbolic links and creating any directories that the archive
-    /// omits. A created directory gets the attributes of the same directory in the lower layers. Otherwise it would
-    /// change them, because overlayfs shows the attributes of the topmost directory.
+    /// omits. A created directory copies the attributes of the same directory in the lower layers, because overlayfs
+    /// shows only the attributes of the topmost directory.
     fn create_parents(&mut self, path: &Path) -> Result<Directory, Fault> {
         let mut walk = Walk::new(path);
         while walk.advance()? {

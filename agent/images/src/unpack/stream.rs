@@ -20,7 +20,7 @@ const CHUNKS_AHEAD: usize = 16;
 
 /// The digests and the size limit against which a layer is verified while it is read.
 pub(crate) struct Expected {
-    /// Digest of the compressed blob, unless it was checked before.
+    /// Digest of the compressed blob; `None` if it is unknown or has already been verified.
     pub(crate) blob: Option<Digest>,
     pub(crate) diff_id: Digest,
     /// Size limit of the uncompressed archive.

@@ -14,7 +14,8 @@ use crate::support::mount::Mount;
 use crate::support::tree::{assert_same, snapshot};
 use crate::support::{Agent, Random, run};
 
-/// Compares `image` with umoci's result for `reference`. Returns the number of files.
+/// Asserts that an overlay of `image` equals the tree that `umoci` unpacks from `reference`. Returns the number of
+/// files.
 fn compare(agent: &Agent, image: &Image, reference: &TestImage, context: &str) -> usize {
     let layout = reference.write_layout(&agent.path(&format!("{context}.layout")));
     let expected = agent.path(&format!("{context}.root"));
@@ -150,8 +151,8 @@ impl Generator {
     }
 }
 
-/// Returns the installed Debian packages for which `wanted` accepts the value of the `dpkg-query` format string
-/// `format`. The smallest package comes first.
+/// Returns installed Debian packages, smallest first. `format` is a `dpkg-query` format string; a package is included
+/// if `wanted` accepts the text that `format` yields for it.
 fn packages(format: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let format =
         format!("${{db:Status-Status}} ${{Installed-Size}} ${{binary:Package}} {format}\n");

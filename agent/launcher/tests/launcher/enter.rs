@@ -127,7 +127,8 @@ fn runs_in_namespaces_of_container() {
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
     let lines: Vec<&str> = out.lines().collect();
-    // The last two lines: the container's command has pid 2, and there are 3 variables (PATH, WHO, and PWD from the shell).
+    // The last two values are the pid of the container's command (2) and the number of environment variables (3:
+    // `PATH`, `WHO`, and the `PWD` that the shell adds).
     let expected =
         ["65534", "65533 100", &directory, "0022", "inside", "me", "mezzo-init", "2", "3"];
     assert_eq!(lines.get(..9), Some(&expected[..]), "{out}");

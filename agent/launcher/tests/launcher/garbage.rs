@@ -168,7 +168,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         send_packet(peer.as_fd(), &bytes, &files, true).expect("sent");
         assert_eq!(answer(&peer), None, "{what}");
     }
-    // More descriptors than a packet may carry, up to what the kernel lets through.
+    // Send more descriptors than the launcher accepts in one packet, up to the kernel's limit of 253.
     for count in [33, 60, 253] {
         let peer = raw_connection(socket);
         let numbers = vec![null.as_raw_fd(); count];

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use crate::fixture::{Fixture, Setup, children, descriptors, line, wait_gone, without};
 use crate::upgrade::{successor, upgrade};
 
-/// CHOWN and KILL.
+/// Bit mask of the capabilities `CAP_CHOWN` and `CAP_KILL`.
 const CAPABILITIES: u64 = 1 | 1 << 5;
 
 /// Returns the setup of a container that the launcher can fork from its zygote, a template process that already has the

@@ -28,7 +28,8 @@ pub(super) struct Kill {
     pub(super) grace: Duration,
     /// Grace period to put into the KILL event for the executor. It overrides the task's kill policy.
     pub(super) executor_grace: Option<Duration>,
-    /// Monotonic time at which the agent destroys the container, while the grace period of a command runs.
+    /// Monotonic time at which the grace period ends and the agent destroys the container. Set only during the grace
+    /// period of a command task.
     pub(super) due_ns: Option<u64>,
     pub(super) cause: KillCause,
 }

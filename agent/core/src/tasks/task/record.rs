@@ -21,7 +21,7 @@ const GRACE_UNSET: i64 = -1;
 
 impl Task {
     /// Returns the task's checkpoint record, without its framework and its updates. A large `TaskInfo` is stored in a
-    /// separate record, which is added to `changes` unless it exists already.
+    /// separate record. If that record does not exist yet, it is added to `changes`.
     pub(crate) fn record(
         &self,
         key: &TaskKey,

@@ -41,7 +41,7 @@ fn acknowledge_all(world: &mut World) -> Vec<u8> {
     arrived
 }
 
-/// The attack: a series of large updates that the framework never acknowledges.
+/// Simulates an attack: an executor sends a series of large updates that its framework never acknowledges.
 #[test]
 fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     let (mut world, container) = World::with_executor();
@@ -78,7 +78,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert!(world.records.tasks.is_empty() && world.records.updates.is_empty());
 }
 
-/// The attack: a principal registers many frameworks that never acknowledge.
+/// Simulates an attack: a principal registers many frameworks that never acknowledge status updates.
 #[test]
 fn full_backlogs_do_not_starve_other_frameworks() {
     const FRAMEWORKS: usize = 12;

@@ -194,7 +194,8 @@ fn subscribed_event_has_expected_fields() {
     assert!(subscribed.container_id.is_some());
 }
 
-/// The attack: a SUBSCRIBE with very many small updates, each of which causes a much larger event.
+/// Simulates an attack: an executor sends a SUBSCRIBE call with very many small updates. Each update makes the agent
+/// queue a much larger ACKNOWLEDGED event.
 #[test]
 fn limits_updates_acknowledged_per_subscribe() {
     let (mut world, _) = World::with_executor();

@@ -206,8 +206,8 @@ fn registers_despite_repeated_port_ranges() {
     assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
 }
 
-/// The attack: so many tasks that their ids alone overflow the registration, or that their updates overflow the send
-/// queue to the master.
+/// Simulates an attack: a principal launches so many tasks that their ids alone would make the `Register` message too
+/// large, or their updates would overflow the send queue to the master.
 #[test]
 fn limits_number_of_tasks_per_principal() {
     let of = |principal: &str, id: &str| v1::FrameworkInfo {

@@ -161,7 +161,7 @@ fn drops_queued_task_whose_secrets_were_lost() {
         _ => false,
     });
     assert!(handed_over, "the executor must receive the secret");
-    // This task is still queued.
+    // Task `v` is still queued when the agent restarts, so the agent loses its secret and cannot deliver it.
     world.run_with(&knowing("v"), false, framework(&[]));
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);

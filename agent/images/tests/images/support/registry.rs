@@ -107,7 +107,7 @@ pub fn challenge(header: &str) -> Response {
     Response::new(401, "").header("www-authenticate", header)
 }
 
-/// Passes `response` only to the user `alice` with the password `secret`.
+/// Returns `response` if the request has the user `alice` and the password `secret`, and a login challenge otherwise.
 pub fn only_for_alice(request: &Request, response: Response) -> Response {
     if has_password(request, "alice", "secret") { response } else { challenge("Basic realm=\"x\"") }
 }
