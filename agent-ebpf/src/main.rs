@@ -8,7 +8,8 @@
 //!
 //! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task by its ancestor
 //! cgroup at the tasks' level. Processes outside the agent's cgroup or missing from the maps are neither counted nor
-//! restricted.
+//! restricted, with one exception: a cgroup that is missing from the maps counts as an ended task, and its sockets
+//! receive nothing new at the ports that the agent offers.
 //!
 //! The loader reads field offsets from the kernel's BTF, because rustc cannot emit CO-RE relocations.
 #![no_std]

@@ -1,4 +1,4 @@
-//! Counts the packets of a task's sockets, and blocks listeners that never called `bind`.
+//! Counts the packets of a task's sockets, and drops traffic to ports that the task does not hold.
 
 use aya_ebpf::bindings::{__sk_buff, bpf_sock};
 use aya_ebpf::helpers::generated::{bpf_sk_fullsock, bpf_tcp_sock};
@@ -14,6 +14,7 @@ const IPV4: u32 = 0x0800_u16.to_be() as u32;
 const IPV6: u32 = 0x86dd_u16.to_be() as u32;
 const TCP: u32 = 6;
 const UDP: u32 = 17;
+const SYN_SENT: u32 = 2;
 const LISTENING: u32 = 10;
 const DROP: i32 = 0;
 const PASS: i32 = 1;
@@ -22,8 +23,12 @@ const PASS: i32 = 1;
 pub fn ingress(ctx: SkBuffContext) -> i32 {
     let packet = ctx.skb.skb;
     let task = scope::of_packet(packet);
-    let Some(counters) = scope::counters(task) else { return PASS };
     let socket = socket_of(packet);
+    // This check precedes the lookup of the counters, because a socket can outlive its task.
+    if intercepts(task, socket) {
+        return DROP;
+    }
+    let Some(counters) = scope::counters(task) else { return PASS };
     let protocol = protocol_of(socket);
     // SAFETY: `counters` is a value of a map, `packet` the context, `socket` was checked by the kernel.
     unsafe {
@@ -78,6 +83,33 @@ pub fn tcp_retransmit(ctx: RawTracePointContext) -> i32 {
         unsafe { scope::add(&raw mut (*counters).tcp_retransmits, 1) };
     }
     0
+}
+
+/// Returns whether the socket would receive a datagram or a new connection that is meant for another task, and counts
+/// the packet if so. Established connections pass, so that an ended task's last data is still delivered.
+#[inline(always)]
+fn intercepts(task: u64, socket: Option<*mut bpf_sock>) -> bool {
+    let Some(socket) = socket else { return false };
+    // SAFETY: not null, as `socket_of` has checked.
+    let (protocol, state, port) =
+        unsafe { ((*socket).protocol, (*socket).state, (*socket).src_port as u16) };
+    // A connecting socket accepts its peer's SYN too (simultaneous open).
+    let opens = protocol == TCP && (state == LISTENING || state == SYN_SENT);
+    let is_new = opens || protocol == UDP;
+    if !is_new || !ports::is_for_other_tasks(task, port) {
+        return false;
+    }
+    if let Some(counters) = scope::counters(task) {
+        // SAFETY: the pointer refers to a map value.
+        unsafe {
+            if opens {
+                scope::add(&raw mut (*counters).listen_drops, 1);
+            } else {
+                scope::add(&raw mut (*counters).udp_unassigned, 1);
+            }
+        }
+    }
+    true
 }
 
 /// Returns whether a packet may be delivered to this local port. Catches sockets that the kernel bound implicitly;

@@ -11,7 +11,7 @@ use aya_ebpf::programs::{RawTracePointContext, SockAddrContext, SockContext};
 use mezzo_agent_ebpf_common::{denial, kind, policy};
 
 use crate::kernel::{Pointer, SOCK_NUMBER};
-use crate::maps::{DAEMON_PORTS, PORTS};
+use crate::maps::{DAEMON_PORTS, OFFERED_PORTS, PORTS};
 use crate::{report, scope};
 
 const REFUSE: i32 = 0;
@@ -121,6 +121,17 @@ pub fn is_refused_to_all(task: u64, port: u16) -> bool {
     }
     // SAFETY: the pointer refers to a map value.
     DAEMON_PORTS.get_ptr(0).is_some_and(|ports| unsafe { (*ports).contains(port) })
+}
+
+/// Returns whether the agent offers the port and the task does not hold it. An ended task holds no ports.
+#[inline(always)]
+pub fn is_for_other_tasks(task: u64, port: u16) -> bool {
+    // SAFETY: both pointers refer to map values.
+    unsafe {
+        task != 0
+            && OFFERED_PORTS.get_ptr(0).is_some_and(|ports| (*ports).contains(port))
+            && !PORTS.get_ptr(task).is_some_and(|ports| (*ports).allows(port))
+    }
 }
 
 /// Counts and reports a violation, and returns the verdict.

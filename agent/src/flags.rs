@@ -498,13 +498,14 @@ impl Flags {
     }
 
     /// Returns the eBPF options. `port` is the port on which the agent listens.
-    pub(crate) fn accounts(&self, port: u16) -> AccountsOptions {
+    pub(crate) fn accounts(&self, port: u16, offered_ports: Vec<u16>) -> AccountsOptions {
         AccountsOptions {
             enabled: self.ebpf,
             bpffs: self.bpffs.clone(),
             delays: self.run_queue_histogram,
             capacity: self.ebpf_capacity,
             agent_port: Some(port),
+            offered_ports,
         }
     }
 

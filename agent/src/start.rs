@@ -2,6 +2,7 @@
 //! port) → [`WithContainers`] (containerizer and recovered containers) → [`Recovered`] (the core) → serving.
 
 pub(crate) mod machine;
+mod offered_ports;
 mod port;
 pub(crate) mod privileges;
 
@@ -53,6 +54,7 @@ use crate::meter::Meter;
 use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
 use crate::start::machine::ResourcesError;
+use crate::start::offered_ports::OfferedPortsError;
 use crate::view::View;
 
 /// Timeout for GPU discovery. A working driver needs a few seconds per GPU.
@@ -100,6 +102,8 @@ pub enum AgentError {
         "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=observe"
     )]
     Unguarded(String),
+    #[error("could not apply --ports-policy=enforce")]
+    OfferedPorts(#[source] OfferedPortsError),
     #[error(
         "could not listen on {address}: another program uses it, such as another agent; find it with `ss -ltnp`, \
          or choose another --port"
@@ -283,6 +287,8 @@ impl Prepared {
 
     async fn recover_containers(self, flags: &Flags) -> Result<WithContainers, AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
+        let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
+            .map_err(AgentError::OfferedPorts)?;
         let own_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
@@ -290,7 +296,7 @@ impl Prepared {
             isolation_options: flags
                 .isolation_options(self.gpus.clone())
                 .map_err(AgentError::Devices)?,
-            accounts: flags.accounts(self.address.port()),
+            accounts: flags.accounts(self.address.port(), offered_ports),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
             sandboxes: flags.sandboxes(),
             agent_endpoint: SocketAddr::new(reachable_ip(self.address.ip()), self.address.port())

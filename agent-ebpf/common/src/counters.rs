@@ -61,7 +61,7 @@ pub struct Counters {
     pub port_denials: u64,
     /// Connection attempts that were dropped because the listener's port is not allocated to the task.
     pub listen_drops: u64,
-    /// Datagrams received on ports not allocated to the task, by sockets that the kernel bound implicitly.
+    /// Datagrams that arrived at ports not allocated to the task, whether they were delivered or dropped.
     pub udp_unassigned: u64,
     /// Refused `open` and `mknod` calls on devices.
     pub device_denials: u64,

@@ -1,7 +1,7 @@
 //! Types shared by the agent and its eBPF programs: map keys, map values and events.
 //!
 //! - [`Task`], [`Ports`], [`DeviceKey`]: state and permissions of a task;
-//! - [`PortSet`]: ports that no task may use;
+//! - [`PortSet`]: ports of daemons, or ports that the agent offers;
 //! - [`Counters`], [`Delays`]: per-CPU statistics of a task;
 //! - [`Event`]: an entry of a ring buffer.
 //!

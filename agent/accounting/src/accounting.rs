@@ -42,6 +42,9 @@ pub struct Options {
     pub delays: bool,
     /// Ports of daemons on this machine; see [`Accounting::refuse_to_all`].
     pub daemon_ports: Vec<u16>,
+    /// Ports that the agent offers, if it enforces their allocation. A socket receives datagrams and new connections at
+    /// such a port only while the task that created the socket holds the port.
+    pub offered_ports: Vec<u16>,
     /// The compiled eBPF programs to load.
     pub object: Object,
     /// Path of the kernel's type information (BTF).
@@ -56,6 +59,7 @@ impl Options {
             capacity: CAPACITY,
             delays: true,
             daemon_ports: Vec::new(),
+            offered_ports: Vec::new(),
             object: Object::embedded(),
             kernel_types: "/sys/kernel/btf/vmlinux".into(),
         }
@@ -170,6 +174,8 @@ impl Accounting {
         for (task, grant) in running {
             accounting.enter(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
         }
+        // Do this last: attached programs would drop the traffic of running tasks that are not in the maps yet.
+        accounting.maps.set_offered_ports(&options.offered_ports).map_err(OpenError::Admit)?;
         Ok(accounting)
     }
 

@@ -33,6 +33,7 @@ pub use events::{Denial, Event, EventKind, Events, Lost, Transport};
 pub use feature::{Feature, State, Status, TakeOver};
 pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
 pub use host::{TaskId, is_bpffs, mount_bpffs};
+pub use maps::clear_offered_ports;
 pub use mezzo_agent_ebpf_common::{Counters, DELAY_BUCKETS, Delays, Flow, Flows};
 pub use object::Object;
 pub use usage::{Usage, delay_bound_ns};

@@ -1,5 +1,6 @@
 //! Access to the pinned eBPF maps.
 
+use std::path::Path;
 use std::time::Duration;
 
 use mezzo_agent_ebpf_common::{Counters, Delays, DeviceKey, PortSet, Ports, Settings, Task};
@@ -39,6 +40,7 @@ pub(crate) struct Maps {
     pub delays: Named,
     pub ports: Named,
     pub daemon_ports: Named,
+    pub offered_ports: Named,
     pub devices: Named,
     pub settings: Named,
     pub lost: Named,
@@ -61,6 +63,7 @@ impl Maps {
             delays: open("DELAYS")?,
             ports: open("PORTS")?,
             daemon_ports: open("DAEMON_PORTS")?,
+            offered_ports: open("OFFERED_PORTS")?,
             devices: open("DEVICES")?,
             settings: open("SETTINGS")?,
             lost: open("LOST")?,
@@ -90,6 +93,12 @@ impl Maps {
         self.daemon_ports.set(0u32.as_bytes(), ports.as_bytes())
     }
 
+    pub fn set_offered_ports(&self, ports: &[u16]) -> Result<(), AdmitError> {
+        let mut all = PortSet::EMPTY;
+        ports.iter().for_each(|port| all.insert(*port));
+        self.offered_ports.set(0u32.as_bytes(), all.as_bytes())
+    }
+
     pub fn allow_device(&self, key: &DeviceKey, access: u32) -> Result<(), AdmitError> {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
@@ -115,6 +124,21 @@ impl Maps {
 pub(crate) fn forget_running(pins: &Pins) -> std::io::Result<()> {
     let map = BpfMap::open(&pins.map("RUNNING"))?;
     map.set(0u32.as_bytes(), &vec![0; map.value_length() * map.copies()])
+}
+
+/// Empties [`Options::offered_ports`](crate::Options::offered_ports) for the programs that an earlier agent left
+/// attached in the directory `pins`. Does nothing if there are no such programs.
+///
+/// # Errors
+/// Fails if the map cannot be opened or updated.
+pub fn clear_offered_ports(pins: &Path) -> Result<(), OpenError> {
+    let path = Pins::at(pins).map("OFFERED_PORTS");
+    if !path.exists() {
+        return Ok(());
+    }
+    BpfMap::open(&path)
+        .and_then(|map| map.set(0u32.as_bytes(), PortSet::EMPTY.as_bytes()))
+        .map_err(|source| OpenError::Pin { action: "clear", path, source })
 }
 
 impl Named {

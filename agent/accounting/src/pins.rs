@@ -24,12 +24,17 @@ pub(crate) struct Pins {
 }
 
 impl Pins {
+    /// Names the pin directory below `parent`, which may be missing.
+    pub fn at(parent: &Path) -> Self {
+        Pins { parent: parent.to_owned(), directory: parent.join(format!("v{LAYOUT}")) }
+    }
+
     /// Opens the pin directory below `parent`, and creates it if it is missing.
     pub fn open(parent: &Path) -> Result<Self, OpenError> {
         if !host::is_bpffs(parent) {
             return Err(OpenError::NoBpffs { path: parent.to_owned() });
         }
-        let pins = Pins { parent: parent.to_owned(), directory: parent.join(format!("v{LAYOUT}")) };
+        let pins = Pins::at(parent);
         pins.make()?;
         Ok(pins)
     }
@@ -100,8 +105,7 @@ impl Pins {
     /// Removes another agent's pins if the cgroup that its programs were attached to has been deleted. Does nothing if
     /// that agent has no pinned cgroup links under this release's layout (format version of the maps).
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
-        let directory = parent.join(format!("v{LAYOUT}"));
-        let pins = Pins { parent: parent.to_owned(), directory };
+        let pins = Pins::at(parent);
         let in_cgroups = PROGRAMS.iter().filter(|p| matches!(p.place, AttachPoint::Cgroup(_)));
         let mut links = in_cgroups.filter_map(|program| pins.link(program.name)).peekable();
         if links.peek().is_some() && links.all(|(_, info)| info.cgroup == 0) {

@@ -5,6 +5,7 @@ mod counting;
 mod devices;
 mod hosts;
 mod network;
+mod offered_ports;
 mod ports;
 mod processes;
 mod rig;

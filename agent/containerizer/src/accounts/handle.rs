@@ -82,6 +82,7 @@ impl Accounts {
             delays: options.delays,
             capacity: options.capacity,
             daemon_ports: options.agent_port.into_iter().collect(),
+            offered_ports: options.offered_ports.clone(),
             ..Options::new(root, pins)
         });
         let stage = if !options.enabled {
@@ -129,6 +130,7 @@ impl Accounts {
                         "eBPF is off, but the eBPF programs of the agent's previous run stay attached, so \
                          that the running containers keep their restrictions"
                     );
+                    self.shared.clear_offered_ports();
                 }
                 return;
             }
@@ -369,6 +371,21 @@ impl Shared {
 
     fn daemon_ports(&self) -> MutexGuard<'_, Vec<u16>> {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stops the programs of the agent's previous run from dropping traffic at offered ports, unless this agent enforces
+    /// ports too. Without accounting, new containers get no map entries, so those programs would treat them as ended.
+    pub(super) fn clear_offered_ports(&self) {
+        if let Some(settings) = &self.settings
+            && settings.offered_ports.is_empty()
+            && let Err(error) = mezzo_agent_accounting::clear_offered_ports(&settings.pins)
+        {
+            let error = mezzo_telemetry::chain(&error).to_string();
+            tracing::warn!(
+                error,
+                "could not stop eBPF from dropping the traffic of new containers"
+            );
+        }
     }
 
     /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the

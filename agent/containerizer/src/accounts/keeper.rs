@@ -82,6 +82,7 @@ fn absent(shared: &Shared, reason: String) {
     tracing::warn!(
         "eBPF accounting and enforcement are off, statistics come from cgroups only: {reason}"
     );
+    shared.clear_offered_ports();
     shared.settle(Err(reason));
 }
 

@@ -22,6 +22,9 @@ pub struct AccountsOptions {
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,
+    /// Ports at which only the container that holds the port receives traffic. Empty unless the port policy is
+    /// `enforce`.
+    pub offered_ports: Vec<u16>,
 }
 
 impl Default for AccountsOptions {
@@ -32,6 +35,7 @@ impl Default for AccountsOptions {
             delays: true,
             capacity: CAPACITY,
             agent_port: None,
+            offered_ports: Vec::new(),
         }
     }
 }

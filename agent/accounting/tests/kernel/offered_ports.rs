@@ -1,0 +1,143 @@
+//! Tests that only the task that holds an offered port receives traffic at that port.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::ops::RangeInclusive;
+use std::process::Stdio;
+
+use mezzo_agent_accounting::{Accounting, Grant, PortPolicy, clear_offered_ports};
+
+use crate::rig::{Rig, Task, ports, python};
+
+/// Python helpers. `fate` waits until the kernel has dropped a packet for a socket, which `SO_MEMINFO` (55) tells, or
+/// until that socket (or `ready`) is readable. `reach` sends a connection request or a datagram to a socket.
+const HELPERS: &str = "import select, socket, struct, sys\n\
+    TCP, UDP, HOST = socket.SOCK_STREAM, socket.SOCK_DGRAM, '127.0.0.1'\n\
+    def bound(kind, port):\n\
+    \x20   s = socket.socket(type=kind); s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)\n\
+    \x20   s.bind((HOST, port)); return s\n\
+    def listener(port): s = bound(TCP, port); s.listen(); return s\n\
+    def fate(s, ready=None):\n\
+    \x20   while not select.select([ready or s], [], [], 0.005)[0]:\n\
+    \x20       if struct.unpack('9I', s.getsockopt(socket.SOL_SOCKET, 55, 36))[8]: return 'dropped'\n\
+    \x20   return 'received'\n\
+    def reach(s):\n\
+    \x20   c = socket.socket(type=s.type); c.setblocking(False); c.connect_ex((HOST, s.getsockname()[1]))\n\
+    \x20   if s.type == UDP: c.send(b'x')\n\
+    \x20   return fate(s)\n";
+
+fn open(rig: &Rig, offered: RangeInclusive<u16>) -> Accounting {
+    let mut options = rig.options();
+    options.offered_ports = offered.collect();
+    let accounting = Accounting::open(&options, &[]).expect("opens");
+    assert_eq!(accounting.state().complaints(), Vec::<String>::new());
+    accounting
+}
+
+fn holding(ranges: &[(u16, u16)]) -> Grant {
+    ports(PortPolicy::Enforce, true, ranges)
+}
+
+/// Runs the Python code `before` in the task `maker`, calls `change`, and returns the output of the code `after`.
+/// Before `change`, the process moves to the task `holder`. For its sockets, that is the same as being passed.
+fn keep(maker: &Task, before: &str, holder: &Task, change: impl FnOnce(), after: &str) -> String {
+    let program = format!(
+        "{HELPERS}{before}\n\
+         with open(sys.argv[1] + '/cgroup.procs', 'w') as procs: procs.write('0')\n\
+         print('ready'); input()\n{after}\n"
+    );
+    let mut command = maker.command("", &[python(), "-uc", &program]);
+    command.arg(&holder.cgroup).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().expect("starts");
+    let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
+    let mut said = String::new();
+    output.read_line(&mut said).expect("reads");
+    assert_eq!(said, "ready\n");
+    change();
+    child.stdin.take().expect("a pipe").write_all(b"\n").expect("writes");
+    said.clear();
+    output.read_to_string(&mut said).expect("reads");
+    assert!(child.wait().expect("waits").success());
+    said.trim().to_owned()
+}
+
+fn end(accounting: &Accounting, task: &Task) {
+    std::fs::remove_dir(&task.cgroup).expect("an empty cgroup");
+    accounting.remove(task.id).expect("removes");
+}
+
+#[test]
+fn sockets_of_an_ended_task_receive_nothing_new() {
+    let rig = Rig::new("ended");
+    let accounting = open(&rig, 31900..=31901);
+    let maker = rig.granted(&accounting, "maker", &holding(&[(31900, 31901)]));
+    let holder = rig.granted(&accounting, "holder", &holding(&[]));
+    let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
+    // The holder also tries to open a connection from one of the ports.
+    let after = "print(reach(tcp), reach(udp))\n\
+        peer = listener(0); idle.setblocking(False); idle.connect_ex(peer.getsockname())\n\
+        print(fate(idle, ready=peer))";
+    let said = keep(&maker, before, &holder, || end(&accounting, &maker), after);
+    assert_eq!(said, "dropped dropped\ndropped");
+}
+
+#[test]
+fn connection_of_an_ended_task_delivers_its_data_and_closes() {
+    let rig = Rig::new("flush");
+    let accounting = open(&rig, 31910..=31910);
+    let server = rig.granted(&accounting, "server", &holding(&[(31910, 31910)]));
+    let client = rig.granted(&accounting, "client", &holding(&[]));
+    // The server fills its send buffer, which then drains only if the client's acknowledgements arrive.
+    let before = "l = listener(31910); c = socket.create_connection((HOST, 31910), 60)\n\
+        s = l.accept()[0]; s.setblocking(False); left = s.send(bytes(64 << 20)); s.close()";
+    let after = "while data := c.recv(1 << 20): left -= len(data)\nprint(left)";
+    assert_eq!(keep(&server, before, &client, || end(&accounting, &server), after), "0");
+}
+
+#[test]
+fn executor_receives_nothing_at_ports_that_it_lost() {
+    let rig = Rig::new("lost");
+    let accounting = open(&rig, 31920..=31922);
+    let executor = rig.granted(&accounting, "executor", &holding(&[(31920, 31922)]));
+    let before = "lost = listener(31920), bound(UDP, 31920)\n\
+        kept = listener(31922), bound(UDP, 31922)\n\
+        peer, connected = bound(UDP, 0), bound(UDP, 31921); connected.connect(peer.getsockname())";
+    let shrink = || accounting.admit(executor.id, &holding(&[(31922, 31922)])).expect("changes");
+    let after = "peer.sendto(b'x', (HOST, 31921))\n\
+        print(*map(reach, lost), fate(connected))\n\
+        client = socket.socket(type=UDP); client.sendto(b'x', peer.getsockname())\n\
+        print(*map(reach, kept), reach(client))";
+    let said = keep(&executor, before, &executor, shrink, after);
+    assert_eq!(said, "dropped dropped dropped\nreceived received received");
+    let counters = executor.usage(&accounting).counters;
+    assert!(counters.listen_drops > 0 && counters.udp_unassigned == 2, "{counters:?}");
+}
+
+#[test]
+fn nothing_arrives_at_an_offered_port_that_the_kernel_chose() {
+    let rig = Rig::new("offered");
+    let accounting = open(&rig, 1..=u16::MAX);
+    let task = rig.granted(&accounting, "task", &holding(&[]));
+    let program = format!(
+        "{HELPERS}udp = socket.socket(type=UDP); udp.sendto(b'x', (HOST, 9))\n\
+         print(reach(listener(0)), reach(udp))"
+    );
+    assert_eq!(task.python(&program), "dropped dropped");
+}
+
+#[test]
+fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
+    let rig = Rig::new("unregistered");
+    let _accounting = open(&rig, 31930..=31930);
+    let task = rig.task("launcher");
+    let reach = |port: u16| {
+        task.python(&format!("{HELPERS}print(reach(listener({port})), reach(bound(UDP, {port})))"))
+    };
+    assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
+    // Simulate a restart with `--ebpf=off`, then with `enforce`, then with another policy.
+    clear_offered_ports(&rig.options().pins).expect("clears");
+    assert_eq!(reach(31930), "received received");
+    drop(open(&rig, 31930..=31930));
+    assert_eq!(reach(31930), "dropped dropped");
+    drop(rig.open());
+    assert_eq!(reach(31930), "received received");
+}
