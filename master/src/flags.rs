@@ -65,7 +65,8 @@ pub struct Flags {
     pub advertise_ip: Option<IpAddr>,
 
     /// ZooKeeper URL at which to publish the leader for Mesos tools, such as zk://zk1:2181,zk2:2181/mezzo, or
-    /// file:///PATH of a file with the URL. The masters themselves need it only with --election=zookeeper.
+    /// file:///PATH of a file with the URL. The masters themselves need it only with --election=zookeeper. With
+    /// --credentials or --jwt-keys and without TLS, the URL must contain a password: zk://USER:PASSWORD@zk1/mezzo.
     #[arg(long, value_name = "ZK")]
     #[arg(help_heading = "High availability")]
     pub zk: Option<String>,

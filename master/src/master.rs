@@ -73,6 +73,13 @@ pub enum MasterError {
     #[error("invalid --zk")]
     ZooKeeper(#[source] anyhow::Error),
     #[error(
+        "refusing to use --zk without a password while TLS is not required, because anyone who \
+         reaches ZooKeeper could pose as the leader and receive credentials; use \
+         zk://USER:PASSWORD@HOST:PORT/PATH on all masters, or give the masters certificates \
+         (`mezzo certs master`) and omit --allow-plaintext"
+    )]
+    NoZooKeeperPassword,
+    #[error(
         "cannot publish the address {0} in ZooKeeper (--zk), because clients cannot connect to \
          it; set a reachable address with --advertise-ip"
     )]
@@ -124,6 +131,7 @@ pub async fn run(
     if has_peers && !is_encrypted && !flags.ip.is_loopback() && !flags.insecure {
         return Err(MasterError::SecretOnTheNetwork);
     }
+    let zookeeper_url = zookeeper_url(&flags, is_encrypted)?;
     let access = flags.access.access(&flags.identity, has_peers);
     let access = access.map_err(|error| MasterError::Access(error.into()))?;
     let Access { authenticator, acceptor, identity } = access;
@@ -201,7 +209,7 @@ pub async fn run(
     let _serving = AbortOnDrop(tokio::spawn(async move { match serving.await {} }));
 
     let cluster_id = &standby.rest().counters.cluster_id;
-    let zookeeper = zookeeper(&flags, &node, cluster_id, replica.membership())?;
+    let zookeeper = zookeeper(&flags, zookeeper_url, &node, cluster_id, replica.membership())?;
     let shared = SharedState {
         zookeeper,
         flags,
@@ -255,28 +263,40 @@ pub async fn run(
     }
 }
 
-/// Registers this master in ZooKeeper, if `--zk` is set.
-fn zookeeper(
-    flags: &Flags,
-    node: &NodeIdentity,
-    cluster_id: &str,
-    membership: &MembershipRequests,
-) -> Result<Option<ZooKeeperRegistration>, MasterError> {
+/// Reads and validates `--zk`. `is_encrypted` is true if this master accepts only TLS connections.
+fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUrl>, MasterError> {
     let Some(text) = &flags.zk else {
         return match flags.election {
             Election::Raft => Ok(None),
             Election::Zookeeper => Err(MasterError::NoZooKeeper),
         };
     };
-    if node.reached.ip().is_unspecified() {
-        return Err(MasterError::Unreachable(node.reached.ip()));
-    }
     let url = ZooKeeperUrl::of_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
-    if url.user().is_none() && flags.identity.tls_ca.is_none() {
+    if url.user().is_none() && !is_encrypted {
+        // `--insecure` does not override this rule, because all masters with remote peers and without TLS have that
+        // flag.
+        if flags.access.can_know() {
+            return Err(MasterError::NoZooKeeperPassword);
+        }
         tracing::warn!(
             "--zk has no password and TLS is off, so anyone who reaches ZooKeeper can pose as the \
              leader and become root on the agents; use zk://USER:PASSWORD@… and --tls-ca"
         );
+    }
+    Ok(Some(url))
+}
+
+/// Registers this master in ZooKeeper, if `url` is set.
+fn zookeeper(
+    flags: &Flags,
+    url: Option<ZooKeeperUrl>,
+    node: &NodeIdentity,
+    cluster_id: &str,
+    membership: &MembershipRequests,
+) -> Result<Option<ZooKeeperRegistration>, MasterError> {
+    let Some(url) = url else { return Ok(None) };
+    if node.reached.ip().is_unspecified() {
+        return Err(MasterError::Unreachable(node.reached.ip()));
     }
     let info = master_info(flags, node, cluster_id);
     Ok(Some(ZooKeeperRegistration::start(

@@ -116,6 +116,23 @@ fn daemons_refuse_world_writable_directory() {
 }
 
 #[test]
+fn master_with_credentials_needs_zookeeper_password_or_tls() {
+    let is_refused = |flags: &[&str]| {
+        let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
+        // The invalid paths make the master exit after it has checked --zk.
+        mezzo.args(["master", "--credentials=/nowhere", "--work-dir=/dev/null"]).args(flags);
+        let output = output(&mut mezzo).expect("the command should run");
+        assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
+        text(&output.stderr).contains("refusing to use --zk without a password")
+    };
+    assert!(is_refused(&["--zk=zk://a/m"]));
+    assert!(is_refused(&["--zk=zk://a/m", "--insecure"]));
+    assert!(is_refused(&["--zk=zk://a/m", "--tls-ca=/nowhere", "--allow-plaintext"]));
+    assert!(!is_refused(&["--zk=zk://a/m", "--tls-ca=/nowhere"]));
+    assert!(!is_refused(&["--zk=zk://me:pw@a/m"]));
+}
+
+#[test]
 fn daemons_refuse_public_address_without_insecure_flag() {
     for daemon in ["master", "agent"] {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));

@@ -113,7 +113,8 @@ impl AccessFlags {
         self.can_know() || !self.allow_plaintext
     }
 
-    fn can_know(&self) -> bool {
+    /// Returns whether callers can authenticate with a credential or a token.
+    pub(crate) fn can_know(&self) -> bool {
         self.credentials.is_some() || self.jwt_keys.is_some()
     }
 
