@@ -36,7 +36,8 @@ pub struct Flags {
     /// Addresses of the masters; the agent finds the leader.
     ///
     /// HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH of a file that contains one of
-    /// these.
+    /// these. Without certificates or --insecure, the agent accepts a remote master from ZooKeeper only if the URL has
+    /// the masters' password: zk://USER:PASSWORD@HOST:PORT,.../PATH.
     #[arg(long, env = "MEZZO_MASTER", default_value = "127.0.0.1:5050")]
     pub master: String,
 
@@ -299,7 +300,8 @@ pub struct Flags {
     #[command(flatten)]
     pub pages: PageFlags,
 
-    /// Allow listening on an address other than loopback without authentication.
+    /// Allow listening on an address other than loopback without authentication, and trust any master that ZooKeeper
+    /// lists.
     #[arg(long, env = "MEZZO_INSECURE")]
     #[arg(help_heading = "Security")]
     pub insecure: bool,

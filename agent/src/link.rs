@@ -13,7 +13,8 @@ use mezzo_agent_core::LinkId;
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master};
 use mezzo_replicated_log_election::{
-    Address, Detector, LEADER_METADATA, LeaderSearch, Locator, LocatorError, Pauses,
+    Address, Detector, DetectorSettings, LEADER_METADATA, LeaderSearch, Locator, LocatorError,
+    Pauses,
 };
 use mezzo_types::FrameworkId;
 use prost::Message;
@@ -25,7 +26,7 @@ use tower::service_fn;
 
 use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 use crate::link::dial::dial;
-use crate::link::local_masters::LocalMasters;
+use crate::link::local_masters::{LocalMasters, is_own};
 
 /// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task and every
 /// operation sends an update at once, so the limit must exceed their number. Otherwise each new link would overflow
@@ -149,13 +150,20 @@ pub(crate) struct Masters {
 
 impl Masters {
     /// Parses `--master`. The agent authenticates with `identity`, and gives up on a master that is silent for
-    /// `peer_timeout`.
+    /// `peer_timeout`. `trusts_network` is the value of `--insecure`.
     pub(crate) fn parse(
         master: &str,
         identity: Identity,
         peer_timeout: Duration,
+        trusts_network: bool,
     ) -> Result<Self, MasterAddressError> {
-        let detector = Detector::parse(master).map_err(MasterAddressError)?;
+        let mut settings = DetectorSettings::default();
+        if !identity.is_encrypted() && !trusts_network {
+            // A false leader could run tasks as root. Without certificates, the agent can identify only a local master,
+            // by the owner of its socket.
+            settings.accepts_unverified = is_own;
+        }
+        let detector = Detector::with_settings(master, settings).map_err(MasterAddressError)?;
         Ok(Masters { detector, identity, keepalive: KEEPALIVE.min(peer_timeout / 2) })
     }
 
@@ -476,7 +484,7 @@ mod tests {
     use super::*;
 
     fn read(master: &str) -> Result<Masters, MasterAddressError> {
-        Masters::parse(master, Identity::default(), Duration::from_secs(120))
+        Masters::parse(master, Identity::default(), Duration::from_secs(120), false)
     }
 
     #[test]

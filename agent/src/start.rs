@@ -219,7 +219,7 @@ impl Prepared {
         }
         let access = flags.access.access(&flags.identity, &identity, &work_dir);
         let access = access.map_err(AgentError::Access)?;
-        let masters = Masters::parse(&flags.master, identity, flags.peer_timeout)
+        let masters = Masters::parse(&flags.master, identity, flags.peer_timeout, flags.insecure)
             .map_err(AgentError::Master)?;
         let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher(flags.launcher.as_deref())?;

@@ -8,7 +8,7 @@ import sys
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import ZookeeperError
-from kazoo.security import make_digest_acl
+from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 PATH = "/mezzo"
 ADDRESS = {"ip": "10.0.0.9", "port": 5050}
@@ -34,11 +34,18 @@ def remove(client):
     client.delete(PATH)
 
 
+def seal(client):
+    """Makes the path and its znodes read-only, so that their ACLs name no intruder."""
+    for name in client.get_children(PATH):
+        client.set_acls(f"{PATH}/{name}", READ_ACL_UNSAFE)
+    client.set_acls(PATH, READ_ACL_UNSAFE)
+
+
 def main(servers, action):
     client = KazooClient(hosts=servers)
     client.start(timeout=60)
     try:
-        {"plant": plant, "depose": depose, "remove": remove}[action](client)
+        {"plant": plant, "depose": depose, "remove": remove, "seal": seal}[action](client)
         print("done")
     except ZookeeperError as error:
         print(type(error).__name__)

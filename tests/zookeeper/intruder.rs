@@ -14,7 +14,7 @@ use crate::{address, announce, is_order, until};
 const SESSION: Duration = Duration::from_secs(30);
 
 /// Runs an action of `intruder.py`, and returns "done" or the name of ZooKeeper's error.
-fn intrude(ensemble: &Ensemble, action: &str) -> String {
+pub(crate) fn intrude(ensemble: &Ensemble, action: &str) -> String {
     let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo should be installed");
     let output =
         Command::new(python).arg(file("intruder.py")).arg(ensemble.servers()).arg(action).output();

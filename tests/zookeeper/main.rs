@@ -6,6 +6,7 @@
 //! | `ensemble` | An ensemble that loses its leader, its quorum or all servers, and recovers |
 //! | `election` | The order in which masters campaign with `--election zookeeper` |
 //! | `intruder` | Attacks by a ZooKeeper client that has no password |
+//! | `verification` | Agents without certificates, which verify a remote master with the password |
 //! | `masters` | Real masters: pymesos during a failover, and the next leader with `--election zookeeper` |
 //! | `kazoo` | A client from PyPI that finds the leader as pymesos does |
 
@@ -16,6 +17,7 @@ mod intruder;
 mod kazoo;
 mod masters;
 mod valve;
+mod verification;
 
 use std::time::Duration;
 

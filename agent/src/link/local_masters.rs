@@ -137,7 +137,7 @@ impl LocalMasters {
 
 /// Returns whether an address belongs to this machine. Connects a UDP socket, which sends nothing, and checks whether the
 /// kernel chooses the same address as the source.
-fn is_own(ip: IpAddr) -> bool {
+pub(super) fn is_own(ip: IpAddr) -> bool {
     let any: IpAddr = match ip {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),

@@ -1,7 +1,7 @@
 //! Leader detection: resolves a [`Locator`] to candidate masters and chooses which to try next.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,10 @@ pub struct DetectorSettings {
     pub session_timeout: Duration,
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
+    /// Returns whether a master that ZooKeeper lists at this IP address is a candidate without verification; true by
+    /// default. Any other master is a candidate only if the `zk://` URL has a password, and only that password can
+    /// change the masters' path and the master's znode.
+    pub accepts_unverified: fn(IpAddr) -> bool,
 }
 
 impl Default for DetectorSettings {
@@ -49,6 +53,7 @@ impl Default for DetectorSettings {
             default_port: MASTER_PORT,
             session_timeout: Duration::from_secs(10),
             name_servers: Vec::new(),
+            accepts_unverified: |_| true,
         }
     }
 }
@@ -234,6 +239,9 @@ impl Inner {
         match master_list {
             MasterList { masters, .. } if !masters.is_empty() => Ok(masters),
             MasterList { problem: Some(problem), .. } => Err(silent(&problem)),
+            MasterList { has_unverified: true, .. } => {
+                Err(DetectError::Unverified { url: url.to_string() })
+            }
             _ => Err(DetectError::NobodyAnnounced { url: url.to_string() }),
         }
     }
@@ -244,8 +252,8 @@ impl Inner {
         match &*watched {
             Some((known, master_lists)) if known == url => master_lists.clone(),
             _ => {
-                let timeout = self.settings.session_timeout;
-                let master_lists = MasterListWatcher::start(url.clone(), timeout, entropy());
+                let settings = self.settings.clone();
+                let master_lists = MasterListWatcher::start(url.clone(), settings, entropy());
                 *watched = Some((url.clone(), master_lists.clone()));
                 master_lists
             }

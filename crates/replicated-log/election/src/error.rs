@@ -41,6 +41,9 @@ pub enum DetectError {
          this URL as --zk"
     )]
     NobodyAnnounced { url: String },
+    /// See [`DetectorSettings::accepts_unverified`](crate::DetectorSettings::accepts_unverified).
+    #[error("could not verify any master in ZooKeeper at {url} with the password of the masters")]
+    Unverified { url: String },
     /// The required Cargo feature is disabled.
     #[error(
         "this program was built without {feature}; list the masters as host:port,host:port instead"
@@ -54,7 +57,8 @@ impl DetectError {
         match self {
             DetectError::Srv { .. }
             | DetectError::ZooKeeper { .. }
-            | DetectError::NobodyAnnounced { .. } => true,
+            | DetectError::NobodyAnnounced { .. }
+            | DetectError::Unverified { .. } => true,
             DetectError::File { .. }
             | DetectError::FileContent { .. }
             | DetectError::FileOfFile { .. }

@@ -1,14 +1,16 @@
 //! A client's view of the masters that announced themselves.
 
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use tokio::sync::watch;
-use zookeeper_client::{Client, Error};
+use zookeeper_client::{Client, Error, Stat};
 
+use super::protection;
 use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName};
 use crate::backoff::Backoff;
+use crate::detector::DetectorSettings;
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Maximum number of masters in the list; further znodes are ignored. No cluster has this many masters.
@@ -25,6 +27,8 @@ pub(crate) struct MasterList {
     pub is_current: bool,
     /// True once the znodes have been read.
     pub has_looked: bool,
+    /// True if the latest read of the znodes ignored a master that could not be verified.
+    pub has_unverified: bool,
     /// The error that currently prevents reading the znodes.
     pub problem: Option<String>,
 }
@@ -35,9 +39,9 @@ pub(crate) struct MasterListWatcher(watch::Receiver<MasterList>);
 
 impl MasterListWatcher {
     /// Spawns a task that watches the masters' znodes under `url`. `seed` seeds the jitter of the reconnect backoff.
-    pub fn start(url: ZooKeeperUrl, session_timeout: Duration, seed: [u64; 2]) -> Self {
+    pub fn start(url: ZooKeeperUrl, settings: DetectorSettings, seed: [u64; 2]) -> Self {
         let (sender, receiver) = watch::channel(MasterList::default());
-        let watcher = Watcher { url, session_timeout, sender };
+        let watcher = Watcher { url, settings, sender };
         tokio::spawn(watcher.run(Backoff::new(session::PAUSES, seed)));
         MasterListWatcher(receiver)
     }
@@ -77,7 +81,7 @@ impl MasterListWatcher {
 
 struct Watcher {
     url: ZooKeeperUrl,
-    session_timeout: Duration,
+    settings: DetectorSettings,
     sender: watch::Sender<MasterList>,
 }
 
@@ -101,7 +105,7 @@ impl Watcher {
 
     /// Runs one session and returns the reason why it ended.
     async fn session(&self, backoff: &mut Backoff) -> String {
-        let client = match session::open(&self.url, self.session_timeout).await {
+        let client = match session::open(&self.url, self.settings.session_timeout).await {
             Ok(client) => client,
             Err(error) => return SessionError::of(&error, &self.url).sentence().to_owned(),
         };
@@ -131,7 +135,7 @@ impl Watcher {
             Err(Error::NoNode) => {
                 let (stat, appeared) = client.check_and_watch_stat(self.url.path()).await?;
                 if stat.is_none() {
-                    self.saw(Vec::new());
+                    self.saw(Vec::new(), None);
                     appeared.changed().await;
                 }
                 return Ok(());
@@ -139,33 +143,69 @@ impl Watcher {
             Err(error) => return Err(error),
         };
         let mut masters = Vec::new();
+        let mut unverified = None;
         for node in NodeName::in_order(&names) {
             if masters.len() == MAX_NODES {
                 break;
             }
             let path = format!("{}/{}", self.url.path(), node.as_str());
             let znode = session::read_ephemeral(client, &path).await?;
-            let info = znode.and_then(|(content, _)| node.read(&content));
-            match info.as_ref().and_then(announcement::address) {
-                Some(address) => masters.push(address),
-                None => tracing::debug!(path, "ignoring a znode that announces no master"),
+            let announced = znode.and_then(|(content, stat)| {
+                Some((announcement::address(&node.read(&content)?)?, stat))
+            });
+            let Some((address, stat)) = announced else {
+                tracing::debug!(path, "ignoring a znode that announces no master");
+                continue;
+            };
+            if self.accepts(client, &address, &path, &stat).await? {
+                masters.push(address);
+            } else if unverified.is_none() {
+                unverified = Some(address);
             }
         }
-        self.saw(masters);
+        self.saw(masters, unverified);
         changed.changed().await;
         Ok(())
     }
 
-    fn saw(&self, masters: Vec<Address>) {
+    /// Returns whether the master at `address` is a candidate. `path` and `stat` belong to the master's znode.
+    async fn accepts(
+        &self,
+        client: &Client,
+        address: &Address,
+        path: &str,
+        stat: &Stat,
+    ) -> Result<bool, Error> {
+        let socket = address.as_str().parse::<SocketAddr>();
+        if socket.is_ok_and(|socket| (self.settings.accepts_unverified)(socket.ip())) {
+            return Ok(true);
+        }
+        protection::verify(client, &self.url, path, stat).await
+    }
+
+    /// Publishes the list of masters. `unverified` is the first master that was left out for lack of verification.
+    fn saw(&self, masters: Vec<Address>, unverified: Option<Address>) {
         self.sender.send_if_modified(|master_list| {
             let mut now = MasterList {
                 is_current: !masters.is_empty(),
                 has_looked: true,
+                has_unverified: unverified.is_some(),
                 problem: None,
                 masters,
             };
             if now.masters.is_empty() {
                 now.masters.clone_from(&master_list.masters);
+            }
+            if let Some(master) = &unverified
+                && !master_list.has_unverified
+            {
+                tracing::error!(
+                    zookeeper = %self.url, %master,
+                    "ignoring a master in ZooKeeper that may be an impostor; use TLS certificates, \
+                     list the masters in --master, put the user and password of the masters' --zk \
+                     into --master and let only that user change the path, or pass --insecure if \
+                     all clients of ZooKeeper are trusted"
+                );
             }
             if master_list.problem.is_some() {
                 tracing::info!(zookeeper = %self.url, "ZooKeeper is available again");

@@ -4,7 +4,7 @@
 //!   session          opens sessions, reads znodes and classifies errors
 //!   master_list      a client's view of the masters that announced themselves
 //!   announcer        maintains a master's own znode
-//!   protection       restricts changes of the masters' path
+//!   protection       restricts changes of the masters' path, and verifies that restriction
 //!   contender        tells a master when to campaign
 //! ```
 

@@ -1,6 +1,9 @@
-//! Restricts changes of the masters' path to ZooKeeper clients that know the password.
+//! Restricts changes of the masters' path to ZooKeeper clients that know the password, and verifies that restriction.
 
-use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission, Stat};
 
 use crate::announcement::NodeName;
 use crate::zookeeper_url::ZooKeeperUrl;
@@ -35,7 +38,11 @@ pub(super) async fn protect(client: &Client, url: &ZooKeeperUrl) -> Result<(), E
 }
 
 fn lets_anyone_change(entry: &Acl) -> bool {
-    *entry.auth_id() == AuthId::anyone() && !Permission::READ.has(entry.permission())
+    *entry.auth_id() == AuthId::anyone() && allows_changes(entry)
+}
+
+fn allows_changes(entry: &Acl) -> bool {
+    !Permission::READ.has(entry.permission())
 }
 
 /// Replaces the ACL of a path that anyone may change.
@@ -67,4 +74,40 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Returns whether only the password of `url` can change the masters' path and the master's znode at `path`. `read` is
+/// the znode's metadata from the time when its content was read.
+///
+/// Returns false without a password. An attacker can lock an open path with another password, and ZooKeeper hides the
+/// hashes that would tell the two ACLs apart. The parents of the path need no check: an attacker who replaces the path
+/// lacks the hash too, and so cannot create the expected ACL.
+pub(super) async fn verify(
+    client: &Client,
+    url: &ZooKeeperUrl,
+    path: &str,
+    read: &Stat,
+) -> Result<bool, Error> {
+    let Some(owner) = auth_id(url) else { return Ok(false) };
+    match tokio::try_join!(client.get_acl(url.path()), client.get_acl(path)) {
+        Ok(((path_acl, _), (znode_acl, stat))) => {
+            let is_unchanged = stat.mzxid == read.mzxid;
+            Ok(is_unchanged && is_owned_by(&path_acl, &owner) && is_owned_by(&znode_acl, &owner))
+        }
+        Err(Error::NoNode | Error::NoAuth) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the id under which ZooKeeper lists the credentials of `url` in an ACL.
+fn auth_id(url: &ZooKeeperUrl) -> Option<AuthId> {
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, url.digest()?.as_bytes());
+    Some(AuthId::new("digest", &format!("{}:{}", url.user()?, STANDARD.encode(hash))))
+}
+
+/// Returns whether an ACL allows changes by `owner` alone. A read-only ACL does not count, because anyone can create
+/// such an ACL.
+fn is_owned_by(entries: &[Acl], owner: &AuthId) -> bool {
+    let mut writers = entries.iter().filter(|entry| allows_changes(entry)).peekable();
+    writers.peek().is_some() && writers.all(|entry| entry.auth_id() == owner)
 }
