@@ -20,6 +20,7 @@ use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, Retention, Sandb
 use mezzo_agent_core::ReconfigurationPolicy;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_proto::v1;
+use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
 use crate::flags::access::AccessFlags;
@@ -482,7 +483,9 @@ impl Flags {
         let of_plugin = |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, of_plugin))
-            .chain(authorizer.map(of_plugin));
+            .chain(authorizer.map(of_plugin))
+            // A `--master` file without a password stays visible, because tasks may use it to find the masters.
+            .chain(ZooKeeperUrl::password_file(&self.master));
         paths.filter_map(|path| std::path::absolute(path).ok()).collect()
     }
 
@@ -663,6 +666,12 @@ fn parse_log_bytes(text: &str) -> Result<u64, String> {
 mod tests {
     use super::*;
 
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        flags: Flags,
+    }
+
     #[test]
     fn finds_local_users_by_name_and_number() {
         let root = LocalUser { name: "root".to_owned(), uid: 0 };
@@ -672,12 +681,21 @@ mod tests {
     }
 
     #[test]
+    fn hides_master_file_only_if_it_has_password() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let master = format!("--master=file://{}", file.path().display());
+        let Line { flags } = clap::Parser::parse_from(["agent", master.as_str()]);
+        let is_hidden = |content: &str| {
+            std::fs::write(file.path(), content).expect("is written");
+            flags.secret_paths().iter().any(|path| path == file.path())
+        };
+        assert!(is_hidden("zk://me:pw@a/m\n"));
+        assert!(!is_hidden("zk://a/m"));
+        assert!(!is_hidden("a:5050"));
+    }
+
+    #[test]
     fn reads_values_from_files() {
-        #[derive(clap::Parser)]
-        struct Line {
-            #[command(flatten)]
-            flags: Flags,
-        }
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "cpus:2;mem:64\n").expect("is written");
         let parse = |value: &str| {

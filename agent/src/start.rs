@@ -14,7 +14,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_access::{Caller, DirectoryError, Identity, IdentityError, protected_directory};
+use mezzo_access::{
+    Caller, DirectoryError, Identity, IdentityError, protected_directory, warn_unless_private,
+};
 use mezzo_agent_container::{ContainerEvent, Observed};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
 use mezzo_agent_containerizer::host::clock::Clock;
@@ -28,6 +30,7 @@ use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
 };
 use mezzo_proto::v1;
+use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics};
 use mezzo_types::{
@@ -221,6 +224,9 @@ impl Prepared {
         let access = access.map_err(AgentError::Access)?;
         let masters = Masters::parse(&flags.master, identity, flags.peer_timeout, flags.insecure)
             .map_err(AgentError::Master)?;
+        if let Some(path) = ZooKeeperUrl::password_file(&flags.master) {
+            warn_unless_private(&path);
+        }
         let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher(flags.launcher.as_deref())?;
         // GPU discovery is slow if the driver has to initialize first.

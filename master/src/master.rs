@@ -4,7 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mezzo_access::{AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory};
+use mezzo_access::{
+    AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory,
+    warn_unless_private,
+};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_replicated_log_election::ZooKeeperUrl;
@@ -272,6 +275,9 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
         };
     };
     let url = ZooKeeperUrl::of_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
+    if let Some(path) = ZooKeeperUrl::password_file(text) {
+        warn_unless_private(&path);
+    }
     if url.user().is_none() && !is_encrypted {
         // `--insecure` does not override this rule, because all masters with remote peers and without TLS have that
         // flag.

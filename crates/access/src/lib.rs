@@ -103,7 +103,7 @@ pub use protected_directory::{
 };
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
-pub use secret_file::SecretFileError;
+pub use secret_file::{SecretFileError, warn_unless_private};
 pub use socket_owner::{Owner, SocketAddresses, TrustedUsers};
 pub use tls::TlsError;
 #[cfg(feature = "server")]

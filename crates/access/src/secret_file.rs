@@ -57,11 +57,16 @@ fn open(path: &Path) -> Result<(&Path, Vec<u8>), SecretFileError> {
 /// Reads a private file. Warns if other users have access to it.
 pub(crate) fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
     let text = std::fs::read(path)?;
-    if std::fs::metadata(path)?.permissions().mode() & 0o077 != 0 {
+    warn_unless_private(path);
+    Ok(text)
+}
+
+/// Logs a warning if other users have access to a file that contains secrets.
+pub fn warn_unless_private(path: &Path) {
+    if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o077 != 0) {
         let path = path.display();
         tracing::warn!("other users can read the secrets in {path}; run: chmod 600 {path}");
     }
-    Ok(text)
 }
 
 /// Reads a JSON file; errors show `example` as the expected format. Accepts `file:///path`, as Mesos does.

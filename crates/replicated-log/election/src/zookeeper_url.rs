@@ -72,6 +72,12 @@ impl ZooKeeperUrl {
         Self::parse(&text).map_err(ZooKeeperFlagError::Url)
     }
 
+    /// Returns the path in a flag of the form `file:///path`, if that file contains a URL with a password.
+    pub fn password_file(flag: &str) -> Option<PathBuf> {
+        let path = flag.trim().strip_prefix("file://")?;
+        Self::of_flag(flag).ok()?.credentials.map(|_| PathBuf::from(path))
+    }
+
     /// Parses a URL. The default port is 2181. As in Mesos, the path must not be the root, and the user and
     /// password are not percent-decoded.
     ///
