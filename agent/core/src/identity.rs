@@ -114,14 +114,16 @@ impl Identity {
         }
     }
 
-    /// Records the position (term and sequence number) of a launch or an operation. Returns `false` if the position is
-    /// not newer than the last position, which means that the message is a duplicate.
-    pub(crate) fn advance(&mut self, position: LaunchPosition) -> bool {
-        let is_new = launch_order(position) > launch_order(self.last_launch);
-        if is_new {
+    /// Records the position (term and sequence number) of a launch or an operation that is being handled. Keeps the
+    /// highest position, because a launch can overtake deferred messages.
+    pub(crate) fn advance(&mut self, position: LaunchPosition) {
+        if launch_order(position) > launch_order(self.last_launch) {
             self.last_launch = position;
         }
-        is_new
+    }
+
+    pub(crate) fn last_launch(&self) -> LaunchPosition {
+        self.last_launch
     }
 
     pub(crate) fn last_launch_record(&self) -> Change {

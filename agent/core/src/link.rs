@@ -1,5 +1,8 @@
 //! The link to the master: connecting, disconnecting, and dispatching the master's messages.
 
+mod deferred;
+mod dependencies;
+mod headroom;
 mod listing;
 mod registration;
 mod state;
@@ -7,13 +10,14 @@ mod state;
 use mezzo_proto::internal::v1::{
     LaunchPosition, MasterToAgent, Pong, agent_to_master, master_to_agent,
 };
-use mezzo_types::{Now, Position};
+use mezzo_types::{Now, Position, Resources};
 
+use self::dependencies::{Dependencies, plain_resources};
 pub(crate) use self::state::Link;
 use crate::core::Core;
 use crate::effect::Effect;
+use crate::identity::launch_order;
 use crate::input::LinkId;
-use crate::statistics::Statistics;
 
 impl Core {
     pub(crate) fn link_up(&mut self, now: Now, id: LinkId) {
@@ -53,11 +57,35 @@ impl Core {
             return;
         }
         self.link.note_message(now);
-        let blocked = self.operations.is_creating_volumes() && self.link.registered_id().is_some();
-        if !blocked || may_overtake_operation(&message) {
+        if self.link.registered_id().is_none() || is_never_deferred(&message) {
+            return self.dispatch(now, id, message);
+        }
+        if !self.accept_position(id, &message) {
+            return;
+        }
+        // Every operation passes through the queue, so that the queue knows the operation that is creating volumes.
+        if is_operation(&message) || self.operations.is_creating_volumes() {
+            self.overtake_or_defer(now, id, message);
+        } else {
             self.dispatch(now, id, message);
-        } else if let Err(reason) = self.link.defer(message) {
-            self.close_link(id, reason);
+        }
+    }
+
+    fn overtake_or_defer(&mut self, now: Now, id: LinkId, message: MasterToAgent) {
+        let Some(deferred) = self.link.deferred_mut() else { return };
+        let dependencies = Dependencies::of(&message);
+        let used = || {
+            let tasks = self.tasks.iter().filter(|(_, task)| !task.has_ended());
+            let tasks = tasks.map(|(_, task)| plain_resources(&task.info().resources));
+            let executors = self.executors.iter().map(|(_, executor)| executor.info());
+            tasks.chain(executors.map(|info| plain_resources(&info.resources))).sum::<Resources>()
+        };
+        if deferred.try_overtake(&dependencies, used) {
+            return self.dispatch(now, id, message);
+        }
+        match deferred.push(message, dependencies, self.operations.total()) {
+            Ok(()) => self.dispatch_deferred(now),
+            Err(reason) => self.close_link(id, reason),
         }
     }
 
@@ -116,16 +144,15 @@ impl Core {
         }
     }
 
-    /// Returns whether a launch or an operation is new and may be carried out. Closes the link if the term in
-    /// `position` is not the term of the connected master. For a duplicate, increments the counter that `repeated`
-    /// selects.
-    pub(crate) fn accept_position(
-        &mut self,
-        link: LinkId,
-        position: LaunchPosition,
-        subject: &str,
-        repeated: fn(&mut Statistics) -> &mut u64,
-    ) -> bool {
+    /// Returns `false` for a launch or an operation that is a duplicate, or whose term is not the term of the connected
+    /// master. Closes the link in the latter case. Positions are checked on arrival, because only then are they in order.
+    fn accept_position(&mut self, link: LinkId, message: &MasterToAgent) -> bool {
+        let Some(position) = position_of(message) else { return true };
+        let (subject, repeated) = if is_operation(message) {
+            ("an operation", &mut self.statistics.operations_repeated)
+        } else {
+            ("a launch", &mut self.statistics.launches_repeated)
+        };
         let term = self.link.term();
         if term != Some(position.term) {
             let reason = format!(
@@ -136,8 +163,9 @@ impl Core {
             self.close_link(link, reason);
             return false;
         }
-        let is_new = self.identity.advance(position);
-        *repeated(&mut self.statistics) += u64::from(!is_new);
+        let last = [self.identity.last_launch(), self.link.last_deferred_position()];
+        let is_new = last.into_iter().all(|last| launch_order(position) > launch_order(last));
+        *repeated += u64::from(!is_new);
         is_new
     }
 
@@ -149,9 +177,24 @@ impl Core {
     }
 }
 
-/// Returns whether a message may be handled while an earlier operation is still creating volumes. A launch may not, for
-/// example, because it may need the new volume.
-fn may_overtake_operation(message: &MasterToAgent) -> bool {
+/// Returns the position of a launch or an operation, and `None` for any other message.
+fn position_of(message: &MasterToAgent) -> Option<LaunchPosition> {
+    use master_to_agent::Message;
+    let position = match message.message.as_ref()? {
+        Message::RunTask(run) => run.position,
+        Message::RunTaskGroup(run) => run.position,
+        Message::ApplyOperation(apply) => apply.position,
+        _ => return None,
+    };
+    Some(position.unwrap_or_default())
+}
+
+fn is_operation(message: &MasterToAgent) -> bool {
+    matches!(message.message, Some(master_to_agent::Message::ApplyOperation(_)))
+}
+
+/// Returns whether a message is independent of all earlier messages that the agent has not handled yet.
+fn is_never_deferred(message: &MasterToAgent) -> bool {
     use master_to_agent::Message;
     matches!(
         message.message,

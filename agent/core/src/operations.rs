@@ -4,7 +4,7 @@
 //! these steps:
 //!
 //! 1. Validate the operation against the agent's total resources. Drop it if the resources that it needs are missing.
-//! 2. Create the directories of new volumes. Later messages from the master wait meanwhile.
+//! 2. Create the directories of new volumes. Later operations, and the messages that depend on them, wait meanwhile.
 //! 3. Sync the new total, the operation and its update to disk in a single write.
 //! 4. Move the directories of destroyed volumes away. Recovery repeats this step for unacknowledged operations, so that a later
 //!    volume with the same name never finds old data.
@@ -30,11 +30,7 @@ type OperationFailure = (OperationState, String);
 impl Core {
     /// Applies an operation, unless it is a duplicate.
     pub(crate) fn apply_operation(&mut self, now: Now, link: LinkId, apply: ApplyOperation) {
-        let position = apply.position.unwrap_or_default();
-        if !self.accept_position(link, position, "an operation", |all| &mut all.operations_repeated)
-        {
-            return;
-        }
+        self.identity.advance(apply.position.unwrap_or_default());
         let (Some(uuid), Some(info)) = (Uuid16::from_slice(&apply.operation_uuid), apply.info)
         else {
             return self.skip_malformed(link, "received a malformed operation");

@@ -66,9 +66,7 @@ impl ExecutorLaunch {
 impl Core {
     pub(crate) fn run_task_group(&mut self, now: Now, link: LinkId, run: RunTaskGroup) {
         let position = run.position.unwrap_or_default();
-        if !self.accept_position(link, position, "a launch", |all| &mut all.launches_repeated) {
-            return;
-        }
+        self.identity.advance(position);
         let tasks: Option<Vec<_>> =
             run.task_infos.iter().map(|raw| ReceivedTask::decode(raw)).collect();
         let framework = Arc::new(run.framework_info.unwrap_or_default());

@@ -1,11 +1,11 @@
 //! [`Link`]: the connection to the master, its timeout, and its deferred messages.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use mezzo_proto::internal::v1::{MasterToAgent, Registered};
+use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent, Registered};
 use mezzo_types::Now;
 
+use super::deferred::Deferred;
 use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::invariants::Violation;
@@ -15,10 +15,6 @@ use crate::output::Output;
 /// Time that a master has to confirm a registration. That normally takes milliseconds, so a slower master is stopped or
 /// partitioned, and a new connection may reach a working master.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Maximum number of messages from the master that wait while a volume is being created. That normally takes
-/// milliseconds. Beyond this limit, the agent closes the connection and reconnects.
-const DEFERRED_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct Link {
@@ -41,8 +37,7 @@ struct Connection {
     /// Monotonic time of the next check whether the master has been silent for too long. An incoming message updates
     /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
-    /// Messages from the master that wait until an earlier operation has created its volumes, oldest first.
-    deferred: VecDeque<MasterToAgent>,
+    deferred: Deferred,
 }
 
 impl Link {
@@ -75,7 +70,7 @@ impl Link {
             timeout: REGISTRATION_TIMEOUT,
             last_message_ns: now.mono_ns,
             due_ns: Some(now.plus(REGISTRATION_TIMEOUT)),
-            deferred: VecDeque::new(),
+            deferred: Deferred::default(),
         });
     }
 
@@ -115,22 +110,19 @@ impl Link {
         }
     }
 
-    /// Queues a message for later. Fails with the reason for closing the link if the queue is full.
-    pub(super) fn defer(&mut self, message: MasterToAgent) -> Result<(), &'static str> {
-        let Some(connection) = &mut self.connection else { return Ok(()) };
-        if connection.deferred.len() >= DEFERRED_MAX {
-            return Err(
-                "too many messages from the master were queued while the agent was creating a \
-                 persistent volume",
-            );
-        }
-        connection.deferred.push_back(message);
-        Ok(())
+    pub(super) fn deferred_mut(&mut self) -> Option<&mut Deferred> {
+        Some(&mut self.connection.as_mut()?.deferred)
+    }
+
+    /// Returns the position of the last launch or operation that was deferred on this connection.
+    pub(super) fn last_deferred_position(&self) -> LaunchPosition {
+        let connection = self.connection.as_ref();
+        connection.map(|connection| connection.deferred.last_position()).unwrap_or_default()
     }
 
     pub(super) fn pop_deferred(&mut self) -> Option<(LinkId, MasterToAgent)> {
         let connection = self.connection.as_mut()?;
-        Some((connection.id, connection.deferred.pop_front()?))
+        Some((connection.id, connection.deferred.pop()?))
     }
 
     pub(crate) fn next_deadline(&self) -> Option<u64> {

@@ -21,9 +21,7 @@ impl Core {
     /// Launches a task, unless the launch is a duplicate.
     pub(crate) fn run_task(&mut self, now: Now, link: LinkId, run: RunTask) {
         let position = run.position.unwrap_or_default();
-        if !self.accept_position(link, position, "a launch", |all| &mut all.launches_repeated) {
-            return;
-        }
+        self.identity.advance(position);
         let framework = Arc::new(run.framework_info.unwrap_or_default());
         let framework_id = framework.id.as_ref().map(FrameworkId::from);
         let (Some(mut task), Some(framework_id)) =

@@ -1,5 +1,7 @@
 //! Operations are applied once, checkpointed before they take effect, and reported until acknowledged.
 
+mod overtaking;
+
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
 use mezzo_proto::v1::OperationState;
 use mezzo_proto::v1::offer::Operation;

@@ -1,0 +1,125 @@
+//! [`Deferred`]: the messages from the master that wait while an operation creates volumes.
+//!
+//! Operations are applied one at a time, in the master's order. Another message overtakes the waiting messages, unless:
+//!
+//! - its framework has a waiting message, because the order of each framework's messages is kept;
+//! - it or a waiting message concerns the whole agent, as a drain does;
+//! - it is a launch that uses the reservations or volumes of a role for which an operation waits;
+//! - it is a launch that needs resources that a waiting operation releases (see [`Headroom`]).
+//!
+//! The operation that is creating volumes counts as waiting. Counters answer these questions, so the cost of a message
+//! does not depend on the length of the queue.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
+use mezzo_types::{FrameworkId, Resources};
+
+use super::dependencies::{Dependencies, Usage};
+use super::headroom::Headroom;
+use super::position_of;
+
+/// Maximum number of messages from the master that wait while a volume is being created. That normally takes
+/// milliseconds. Beyond this limit, the agent closes the connection and reconnects.
+const DEFERRED_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    /// The messages, oldest first.
+    queue: VecDeque<(MasterToAgent, Dependencies)>,
+    /// The dependencies of the message that is being handled. They count until the next call of [`Self::pop`].
+    current: Option<Dependencies>,
+    /// Number of messages for each framework. The key `None` counts the messages that concern the whole agent.
+    frameworks: BTreeMap<Option<FrameworkId>, usize>,
+    /// Number of operations that change the reservations or volumes of each role.
+    roles: BTreeMap<String, usize>,
+    headroom: Headroom,
+    last_position: LaunchPosition,
+}
+
+impl Deferred {
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Returns the position of the last launch or operation that was queued.
+    pub(super) fn last_position(&self) -> LaunchPosition {
+        self.last_position
+    }
+
+    /// Returns whether a message may be handled before the waiting messages. If so, the caller must handle it. `used`
+    /// returns the plain resources of live tasks and executors.
+    pub(super) fn try_overtake(
+        &mut self,
+        message: &Dependencies,
+        used: impl FnOnce() -> Resources,
+    ) -> bool {
+        if message.framework.is_none()
+            || self.frameworks.contains_key(&None)
+            || self.frameworks.contains_key(&message.framework)
+            || message.roles.iter().any(|role| self.roles.contains_key(role))
+        {
+            return false;
+        }
+        match &message.usage {
+            Usage::None => true,
+            Usage::Launch(resources) => self.headroom.try_take(resources, used),
+            Usage::Operation { .. } => false,
+        }
+    }
+
+    /// Queues a message. `total` is the agent's current resources. Fails with the reason for closing the link if the
+    /// queue is full.
+    pub(super) fn push(
+        &mut self,
+        message: MasterToAgent,
+        dependencies: Dependencies,
+        total: &Resources,
+    ) -> Result<(), &'static str> {
+        if self.queue.len() >= DEFERRED_MAX {
+            return Err(
+                "too many messages from the master were queued while the agent was creating a \
+                 persistent volume",
+            );
+        }
+        if self.queue.is_empty() && self.current.is_none() {
+            self.headroom = Headroom::new(total);
+        }
+        self.headroom.add(&dependencies.usage);
+        *self.frameworks.entry(dependencies.framework.clone()).or_default() += 1;
+        for role in changed_roles(&dependencies) {
+            *self.roles.entry(role.clone()).or_default() += 1;
+        }
+        self.last_position = position_of(&message).unwrap_or(self.last_position);
+        self.queue.push_back((message, dependencies));
+        Ok(())
+    }
+
+    /// Marks the previously returned message as handled, and returns the next message.
+    pub(super) fn pop(&mut self) -> Option<MasterToAgent> {
+        if let Some(handled) = self.current.take() {
+            self.headroom.remove(&handled.usage);
+            decrement(&mut self.frameworks, &handled.framework);
+            for role in changed_roles(&handled) {
+                decrement(&mut self.roles, role);
+            }
+        }
+        let (message, dependencies) = self.queue.pop_front()?;
+        self.current = Some(dependencies);
+        Some(message)
+    }
+}
+
+/// Returns the roles whose reservations or volumes a message changes.
+fn changed_roles(message: &Dependencies) -> impl Iterator<Item = &String> {
+    let is_operation = matches!(message.usage, Usage::Operation { .. });
+    message.roles.iter().filter(move |_| is_operation)
+}
+
+fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    let Some(count) = counts.get_mut(key) else { return };
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
+    }
+}

@@ -1,0 +1,103 @@
+//! [`Dependencies`]: the parts of the agent's state that a message from the master reads or changes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use mezzo_proto::internal::v1::MasterToAgent;
+use mezzo_proto::internal::v1::master_to_agent::Message;
+use mezzo_proto::v1;
+use mezzo_types::{FrameworkId, Resource, ResourceOperation, Resources};
+use prost::Message as _;
+
+#[derive(Debug)]
+pub(super) struct Dependencies {
+    /// The framework that the message concerns, or `None` if the message concerns the whole agent. The id is empty for
+    /// an operator's operation.
+    pub(super) framework: Option<FrameworkId>,
+    /// Roles of the dynamic reservations and volumes that a launch uses or an operation changes.
+    pub(super) roles: BTreeSet<String>,
+    pub(super) usage: Usage,
+}
+
+/// The use that a message makes of *plain* resources, which are neither dynamically reserved nor volumes.
+#[derive(Debug)]
+pub(super) enum Usage {
+    None,
+    Launch(Resources),
+    Operation { consumed: Resources, converted: Resources },
+}
+
+impl Dependencies {
+    /// Returns the dependencies of a message. Ignores invalid tasks and operations, which never use any resources.
+    pub(super) fn of(message: &MasterToAgent) -> Self {
+        let id = |id: &str| Some(FrameworkId::from(id));
+        let id_in = |info: Option<&v1::FrameworkInfo>| info?.id.as_ref().map(FrameworkId::from);
+        match &message.message {
+            Some(Message::RunTask(run)) => {
+                Self::of_launch(id_in(run.framework_info.as_ref()), &task_resources(&run.task_info))
+            }
+            Some(Message::RunTaskGroup(run)) => {
+                let executor = run.executor_info.iter().map(|info| parse(&info.resources));
+                let resources: Resources =
+                    run.task_infos.iter().map(task_resources).chain(executor).sum();
+                Self::of_launch(id_in(run.framework_info.as_ref()), &resources)
+            }
+            Some(Message::ApplyOperation(apply)) => {
+                Self::of_operation(id(&apply.framework_id), apply.info.as_ref())
+            }
+            Some(Message::KillTask(kill)) => Self::new(id(&kill.framework_id)),
+            Some(Message::ExecutorMessage(message)) => Self::new(id(&message.framework_id)),
+            Some(Message::ShutdownExecutor(shutdown)) => Self::new(id(&shutdown.framework_id)),
+            Some(Message::ShutdownFramework(shutdown)) => Self::new(id(&shutdown.framework_id)),
+            Some(Message::UpdateFramework(update)) => {
+                Self::new(id_in(update.framework_info.as_ref()))
+            }
+            _ => Self::new(None),
+        }
+    }
+
+    fn new(framework: Option<FrameworkId>) -> Self {
+        Dependencies { framework, roles: BTreeSet::new(), usage: Usage::None }
+    }
+
+    fn of_launch(framework: Option<FrameworkId>, resources: &Resources) -> Self {
+        let roles = roles_of(resources).collect();
+        Dependencies { framework, roles, usage: Usage::Launch(plain(resources)) }
+    }
+
+    fn of_operation(framework: Option<FrameworkId>, info: Option<&v1::offer::Operation>) -> Self {
+        let operation = info.and_then(|info| ResourceOperation::from_proto(info).ok());
+        let steps = operation.map(|valid| valid.unallocated().conversions()).unwrap_or_default();
+        let sides = steps.iter().flat_map(|step| [&step.consumed, &step.converted]);
+        let usage = Usage::Operation {
+            consumed: steps.iter().map(|step| plain(&step.consumed)).sum(),
+            converted: steps.iter().map(|step| plain(&step.converted)).sum(),
+        };
+        Dependencies { framework, roles: sides.flat_map(roles_of).collect(), usage }
+    }
+}
+
+/// Returns the plain resources in a list from a task or an executor.
+pub(super) fn plain_resources(resources: &[v1::Resource]) -> Resources {
+    plain(&parse(resources))
+}
+
+/// Returns the resources of an encoded task and of its executor.
+fn task_resources(encoded: &Bytes) -> Resources {
+    let info = v1::TaskInfo::decode(encoded.clone()).unwrap_or_default();
+    let executor = info.executor.as_ref().map(|executor| parse(&executor.resources));
+    parse(&info.resources) + executor.unwrap_or_default()
+}
+
+fn parse(resources: &[v1::Resource]) -> Resources {
+    Resources::from_proto(resources).unwrap_or_default().unallocated()
+}
+
+fn plain(resources: &Resources) -> Resources {
+    resources.filter(|resource| !resource.is_made_by_operation())
+}
+
+fn roles_of(resources: &Resources) -> impl Iterator<Item = String> {
+    let made = resources.iter().filter(|resource| resource.is_made_by_operation());
+    made.filter_map(Resource::reservation_role).map(str::to_owned)
+}

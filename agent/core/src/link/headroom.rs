@@ -1,0 +1,72 @@
+//! [`Headroom`]: the resources that a launch may take ahead of the deferred messages.
+//!
+//! The master offers the result of an operation, such as UNRESERVE, before the agent has applied the operation. A crash
+//! or a lost connection can drop the deferred messages at any point. A launch that overtakes them must therefore fit
+//! the agent's resources at each of these points. Otherwise its task could run on resources that remain reserved.
+
+use mezzo_types::Resources;
+
+use super::dependencies::Usage;
+
+/// The accounts of the plain resources (see [`Usage`]), since the queue of deferred messages was last empty.
+#[derive(Debug, Default)]
+pub(super) struct Headroom {
+    /// The resources that the agent has before and after each of the operations.
+    floor: Resources,
+    /// The resources that the agent has in addition to `floor` after the last operation.
+    released: Resources,
+    /// The resources of the deferred launches.
+    deferred: Resources,
+    /// Upper bound of the resources of live tasks and executors. It is cached until the next deferred message is
+    /// handled, because computing it visits every task.
+    used: Option<Resources>,
+}
+
+impl Headroom {
+    pub(super) fn new(total: &Resources) -> Self {
+        Headroom { floor: total.clone(), ..Headroom::default() }
+    }
+
+    /// Accounts for a message that is deferred.
+    pub(super) fn add(&mut self, usage: &Usage) {
+        match usage {
+            Usage::None => {}
+            Usage::Launch(resources) => self.deferred += resources,
+            Usage::Operation { consumed, converted } => {
+                self.floor = self.floor.without(&consumed.without(&self.released));
+                self.released = self.released.without(consumed);
+                self.released += converted;
+            }
+        }
+    }
+
+    /// Accounts for a deferred message that has been handled.
+    pub(super) fn remove(&mut self, usage: &Usage) {
+        self.used = None;
+        if let Usage::Launch(resources) = usage {
+            self.deferred = self.deferred.without(resources);
+        }
+    }
+
+    /// Accounts for a launch that overtakes the deferred messages. Returns `false`, and does not count the launch, if
+    /// it needs resources that an operation releases. `used` returns the resources of live tasks and executors.
+    pub(super) fn try_take(
+        &mut self,
+        wanted: &Resources,
+        used: impl FnOnce() -> Resources,
+    ) -> bool {
+        // The master has checked that the launch fits after the last operation. That check also covers the earlier
+        // points for each kind of resource that the operations do not release.
+        let uncertain = wanted.filter(|kind| self.released.iter().any(|of| of.is_alike(kind)));
+        if !uncertain.is_empty() {
+            let used = self.used.get_or_insert_with(used);
+            if !self.floor.without(used).without(&self.deferred).contains(&uncertain) {
+                return false;
+            }
+        }
+        if let Some(used) = &mut self.used {
+            *used += wanted;
+        }
+        true
+    }
+}

@@ -1,0 +1,170 @@
+//! Messages of the framework `g` overtake the waiting operations of the framework `f`, unless they depend on them.
+
+use mezzo_proto::internal::v1::{Drain, ExecutorMessage};
+
+use super::*;
+
+fn unreserve(text: &str) -> Operation {
+    let body = operation::Unreserve { resources: reserved(text) };
+    Operation { unreserve: Some(body), ..of(Type::Unreserve) }
+}
+
+fn unreserved(text: &str) -> Vec<v1::Resource> {
+    Resources::parse(text, "*").unwrap().to_proto()
+}
+
+/// Returns an agent that is creating the volume `v` of the framework `f`, as operation 2.
+fn creating() -> World {
+    let mut world = world();
+    world.apply(1, reserve("cpus:2;disk:300"));
+    world.apply(2, create("v"));
+    world.effects.clear();
+    world
+}
+
+impl World {
+    fn run_as(&mut self, owner: &str, id: &str, resources: Vec<v1::Resource>) {
+        let owner_id = Some(v1::FrameworkId { value: owner.into() });
+        let owner = v1::FrameworkInfo { id: owner_id, ..framework(&[]) };
+        self.run(&v1::TaskInfo { resources, ..task(id) }, owner);
+    }
+
+    fn kill_as(&mut self, owner: &str, id: &str) {
+        let kill = KillTask { framework_id: owner.into(), task_id: id.into(), kill_policy: None };
+        self.master(master_to_agent::Message::KillTask(kill));
+    }
+
+    /// Consumes the effects and returns the ids of the tasks that were launched.
+    fn launches(&mut self) -> Vec<String> {
+        let id = |effect: Effect| match effect {
+            Effect::Launch { spec, .. } => Some(spec.executor_id.to_string()),
+            _ => None,
+        };
+        std::mem::take(&mut self.effects).into_iter().filter_map(id).collect()
+    }
+}
+
+#[test]
+fn flood_of_operations_does_not_delay_other_framework() {
+    let mut world = creating();
+    for number in (4..200).step_by(4) {
+        world.apply(number, destroy("v"));
+        world.apply(number + 1, create("v"));
+        world.apply(number + 2, reserve("cpus:1"));
+        world.apply(number + 3, unreserve("cpus:1"));
+    }
+    world.run_as("g", "t", unreserved("cpus:1;disk:100"));
+    assert_eq!(world.launches(), ["t"]);
+    world.kill_as("g", "t");
+    assert!(world.transcript().contains("destroy after"));
+    let message = ExecutorMessage { framework_id: "g".into(), ..ExecutorMessage::default() };
+    world.master(master_to_agent::Message::ExecutorMessage(message));
+    assert_eq!(world.core.statistics().messages_invalid, 1);
+    let shutdown = ShutdownFramework { framework_id: "h".into() };
+    world.master(master_to_agent::Message::ShutdownFramework(shutdown));
+    assert!(world.transcript().contains("framework h ended"));
+
+    // The operations were overtaken, but must not be taken for duplicates.
+    world.made(2, Ok(()));
+    for number in (5..200).step_by(4) {
+        world.made(number, Ok(()));
+    }
+    assert!((4..200).all(|number| world.state(number) == Some(OperationState::OperationFinished)));
+    assert_eq!(world.records.last_launch.sequence, world.sequence);
+}
+
+#[test]
+fn launch_waits_for_recreated_volume_and_kill_waits_for_launch() {
+    let mut world = world();
+    world.with_volume();
+    world.apply(3, create("w"));
+    world.apply(4, destroy("v"));
+    world.apply(5, create("v"));
+    world.run_as("g", "t", vec![volume("v")]);
+    world.kill_as("g", "t");
+    world.made(3, Ok(()));
+    let lines = world.transcript();
+    assert!(!lines.contains("launch t") && !lines.contains("send t"), "{lines}");
+    world.made(5, Ok(()));
+    let lines = world.transcript();
+    assert!(lines.find("launch t").unwrap() < lines.find("destroy after").unwrap(), "{lines}");
+}
+
+#[test]
+fn launch_on_reservation_of_another_role_does_not_wait() {
+    let mut resources = reserved("cpus:1");
+    resources[0].reservations[0].role = Some("db".into());
+    let body = operation::Reserve { source: Vec::new(), resources: resources.clone() };
+    let mut world = world();
+    world.apply(1, Operation { reserve: Some(body), ..of(Type::Reserve) });
+    world.apply(2, reserve("disk:300"));
+    world.apply(3, create("v"));
+    world.run_as("g", "t", resources);
+    assert_eq!(world.launches(), ["t"]);
+}
+
+#[test]
+fn launch_waits_for_resources_that_an_operation_releases() {
+    let mut world = creating();
+    world.run_as("g", "running", unreserved("cpus:0.5"));
+    world.run_as("f", "deferred", unreserved("cpus:0.5"));
+    world.apply(3, unreserve("cpus:2"));
+    world.run_as("g", "fits", unreserved("cpus:1"));
+    world.run_as("g", "exceeds", unreserved("cpus:0.5"));
+    assert_eq!(world.launches(), ["running", "fits"]);
+    world.made(2, Ok(()));
+    assert_eq!(world.launches(), ["deferred", "exceeds"]);
+}
+
+#[test]
+fn launch_waits_for_resources_that_are_reserved_in_between() {
+    let mut world = creating();
+    world.apply(3, reserve("cpus:2"));
+    world.apply(4, unreserve("cpus:2"));
+    world.run_as("g", "t", unreserved("cpus:1"));
+    assert!(world.launches().is_empty());
+    world.made(2, Ok(()));
+    assert_eq!(world.launches(), ["t"]);
+}
+
+#[test]
+fn launch_does_not_overtake_end_of_drain() {
+    let mut world = creating();
+    world.master(master_to_agent::Message::Drain(Drain { config: None, ended: true }));
+    world.run_as("g", "t", Vec::new());
+    assert!(world.launches().is_empty());
+    world.made(2, Ok(()));
+    assert_eq!(world.launches(), ["t"]);
+}
+
+#[test]
+fn framework_stops_waiting_once_its_messages_are_handled() {
+    let mut world = creating();
+    world.run_as("g", "first", vec![volume("v")]);
+    world.apply(3, create("w"));
+    world.made(2, Ok(()));
+    world.run_as("g", "second", Vec::new());
+    assert_eq!(world.launches(), ["first", "second"]);
+}
+
+#[test]
+fn ignores_duplicate_of_deferred_operation() {
+    let mut world = creating();
+    world.apply(3, reserve("cpus:1"));
+    world.apply_at(3, 4, reserve("cpus:1"));
+    world.made(2, Ok(()));
+    assert_eq!((world.state(3), world.state(4)), (Some(OperationState::OperationFinished), None));
+}
+
+#[test]
+fn crash_keeps_overtaking_launch_and_drops_waiting_operations() {
+    let mut world = creating();
+    let total = world.total();
+    world.apply(3, destroy("v"));
+    world.run_as("g", "t", unreserved("cpus:1"));
+    world.restart(with_disk(), &[]);
+    assert_eq!(world.total(), total);
+    assert_eq!((world.state(2), world.state(3)), (None, None));
+    assert!(world.records.tasks.contains_key(&("g".to_owned(), "t".to_owned())));
+    assert_eq!(world.records.last_launch.sequence, 4);
+}
