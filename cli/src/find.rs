@@ -64,8 +64,8 @@ fn task_and_matches<'t>(
 /// task.
 fn begins(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
-    // The prefix splits a number if it ends with a number (`S1` counts, despite its letter) and the id continues with
-    // more digits (`S10`).
+    // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the prefix's last word without
+    // its leading letters (`1`), and `after` is the rest of that word in the id (`0`).
     let is_end = |c: char| !c.is_ascii_alphanumeric();
     let before = part.rsplit(is_end).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());

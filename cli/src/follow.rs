@@ -15,7 +15,7 @@ use crate::failure::warn;
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Time to wait for an unavailable agent after the task has ended. While the task runs, `PATIENCE` applies.
+/// Time to wait for an unavailable agent: `PATIENCE_AFTER_END` once the task has ended, `PATIENCE` while it runs.
 const PATIENCE_AFTER_END: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a

@@ -58,8 +58,8 @@ fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
 
 /// Makes `number` a copy of `source` that survives exec.
 fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
-    // SAFETY: `dup2` closes the previous descriptor `number`, but its owner never runs again: `execute` does not return,
-    // and uses only copies with higher numbers.
+    // SAFETY: `dup2` closes whatever descriptor had this number. The code that owns that descriptor never runs again:
+    // `execute` does not return, and uses only duplicates with higher numbers.
     match unsafe { libc::dup2(source.as_raw_fd(), number) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

@@ -43,7 +43,7 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     let settings =
         options.iter().map(|(name, value)| (FSCONFIG_SET_STRING, name.as_ptr(), value.as_ptr()));
     for (command, name, value) in settings.chain([(FSCONFIG_CMD_CREATE, null(), null())]) {
-        // SAFETY: passes an open descriptor, and two C strings or, for the command that takes none, null pointers.
+        // SAFETY: passes an open descriptor and two C strings. `FSCONFIG_CMD_CREATE` takes null pointers instead.
         if unsafe {
             libc::syscall(libc::SYS_fsconfig, context.as_raw_fd(), command, name, value, 0)
         } != 0

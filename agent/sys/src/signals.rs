@@ -5,8 +5,8 @@ use std::io;
 /// The highest signal number of Linux on the supported machines.
 const LAST_SIGNAL: libc::c_int = 64;
 
-/// The kernel's `struct sigaction`, at least as large as on any supported machine. All zeros mean the
-/// default disposition, no flags and an empty mask.
+/// A zeroed buffer that is large enough for the kernel's `struct sigaction` on every supported architecture. All zeros
+/// mean the default disposition, no flags and an empty mask.
 const DEFAULT_ACTION: [u64; 8] = [0; 8];
 
 /// Size of the kernel's signal set.

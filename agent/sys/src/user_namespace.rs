@@ -17,8 +17,8 @@ const KEEP_CAPABILITIES: libc::c_ulong = 1 << 2;
 #[repr(C, align(16))]
 struct Stack([u8; 16 << 10]);
 
-/// Creates a user namespace of the user `owner`, in which the user and group ids from 0 to `count - 1` stand for the caller's ids from
-/// `first_id`. Returns a descriptor for setns(2) and mount_setattr(2).
+/// Creates a user namespace that belongs to the user `owner`. It maps `count` user and group ids, starting at 0, to the
+/// caller's ids starting at `first_id`. Returns a descriptor for setns(2) and mount_setattr(2).
 ///
 /// A process that creates a user namespace also enters it, so a temporary child creates the namespace. The child exits
 /// at once; its namespace can be configured and opened until the child is reaped. The child shares the caller's memory,
@@ -51,8 +51,8 @@ fn exited_child(owner: u32) -> io::Result<Pid> {
     let mut stack = Stack([0; _]);
     let top = stack.0.as_mut_ptr_range().end;
     let signals = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-    // SAFETY: the child runs only `enter_new_namespace`, on its own aligned stack, and no signal handler because all signals are blocked.
-    // This thread sleeps until the child has exited, so the stack outlives the child.
+    // SAFETY: the child runs only `enter_new_namespace`, on its own aligned stack. It runs no signal handler, because
+    // all signals are blocked. This thread sleeps until the child has exited, so the stack outlives the child.
     let pid =
         Errno::result(unsafe { libc::clone(enter_new_namespace, top.cast(), flags, argument) });
     signals.thread_set_mask()?;

@@ -100,7 +100,7 @@ impl Floor {
         }
         write(&go, b"x").context("cannot signal the child to continue")?;
         drop(say);
-        // The child's write end closes on exec, or when the child exits after reporting an error.
+        // Read the error pipe until the child's end closes: on exec, or when the child exits after reporting an error.
         let mut word = String::new();
         fs::File::from(said)
             .read_to_string(&mut word)

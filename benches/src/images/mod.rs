@@ -17,7 +17,7 @@ use crate::conditions::Conditions;
 use crate::launch::{Driver, Sizes};
 use crate::result::{Baseline, Goal, Measurement, median};
 
-/// Measures starts and pulls with a registry on loopback.
+/// Measures task starts and image pulls, with an image registry on loopback.
 ///
 /// # Errors
 /// The registry or the cluster cannot be started, or a task or a pull fails.
@@ -41,7 +41,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     measured.with_context(|| format!("logs: {}\nbench `images` failed", cluster.logs()))
 }
 
-/// Launches many tasks at once in an image that the agent does not have, and counts the pulls.
+/// Launches many tasks at once, all with the same image that the agent has not cached, and counts the pulls.
 async fn crowd(
     driver: &mut Driver,
     registry: &Registry,

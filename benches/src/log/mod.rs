@@ -30,7 +30,8 @@ use crate::result::{Baseline, Goal, Measurement, Times, median};
 /// Size of an entry.
 const BYTES: usize = 256;
 /// Number of uncommitted commands in the throughput measurement. One variant sends each command as its own log entry.
-/// The other variant batches them into two entries, like a master, which syncs one entry while it fills the next.
+/// The other variant batches them into two entries of `GATHERED` commands each. That resembles a master, which syncs
+/// one entry while it fills the next.
 const WINDOW: usize = 1024;
 const GATHERED: usize = WINDOW / 2;
 

@@ -11,7 +11,7 @@ use super::{mesos, network};
 use crate::counters;
 use crate::result::Times;
 
-/// Pause before memory is read, in which the helper processes of finished tasks exit.
+/// Pause before memory is measured, so that the helper processes of finished tasks can exit.
 const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Pause between tasks that are launched one at a time. It lets the measured system handle the previous task's status

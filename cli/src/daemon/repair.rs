@@ -5,9 +5,9 @@ use std::fmt::Display;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Prints the report of a store check or repair. Returns an error if the store is damaged (not `sound`) and was not
-/// `replaced` by a repaired store, so that scripts get a non-zero exit code. The error's hint is `instead` if given,
-/// and otherwise suggests `--yes`.
+/// Prints the report of a store check or repair. Fails unless the store is `sound` or was `replaced` by a repaired
+/// store, so that scripts get a non-zero exit code. The error's hint suggests `--yes`, unless `instead` gives another
+/// hint.
 pub(crate) fn print(
     report: &impl Display,
     sound: bool,

@@ -4,7 +4,7 @@ use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
 use mezzo_sdk::{Ending, Task, state_name};
 
-/// Exit code of a task that failed without having an exit code.
+/// Exit code of `mezzo run` for a task that failed without an exit code of its own.
 pub(crate) const FAILED: u8 = 1;
 
 /// The agent's message for a program that does not exist.

@@ -57,8 +57,8 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = if arguments.detach {
         framework
             .failover_timeout(DETACHED_FAILOVER)
-            // Opt out of TASK_KILLING. After detaching, no scheduler acknowledges it, and an unacknowledged update
-            // would delay TASK_KILLED.
+            // Opt out of TASK_KILLING updates. After `mezzo run` detaches, no scheduler acknowledges updates, and an
+            // unacknowledged TASK_KILLING would delay TASK_KILLED.
             .without_capability(Capability::TaskKillingState)
     } else {
         framework.failover_timeout(FAILOVER)

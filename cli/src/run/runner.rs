@@ -33,8 +33,7 @@ const FAILURES_SHOWN: usize = 10;
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Time for which the master is asked not to repeat a declined offer once no task is waiting. A REVIVE call ends this
-/// period early.
+/// Duration of the filter with which offers are declined once no task is waiting. A REVIVE call clears the filter.
 const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {

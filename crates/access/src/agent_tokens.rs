@@ -1,7 +1,7 @@
 //! Tokens that authenticate callers to a single agent: JWTs that the leading master issues.
 //!
-//! An attacker who controls an agent learns everything that its callers send. Instead of secrets, callers send a
-//! token that no other server accepts. The master signs it with a key that it shares with this agent only.
+//! An attacker who controls an agent learns everything that the agent's callers send. Callers therefore send no secret,
+//! only a token that no other server accepts. The master signs the token with a key that only it and this agent know.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -210,7 +210,8 @@ impl Known {
     }
 }
 
-/// Takes as long as [`is_hash_of`], so that timing does not reveal why a secret was rejected.
+/// Hashes `secret` and returns `false`. This takes as long as [`is_hash_of`], so that timing does not reveal why a
+/// secret was rejected.
 fn dummy_hash(secret: &str) -> bool {
     let _ = hash_secret(secret);
     false

@@ -33,8 +33,8 @@ pub enum DirectoryError {
     WorldWritable(PathBuf),
 }
 
-/// Creates the directory `path` with `create`, and returns its canonical path. Logs a warning if a group, or the owner
-/// of a parent such as a home directory, could replace the directory's contents.
+/// Creates the directory `path` with `create`, and returns its canonical path. Logs a warning if the directory or a
+/// parent is group-writable, or if a parent belongs to another non-root user, as a home directory does.
 ///
 /// # Errors
 /// The directory cannot be created, belongs to another user, or could be changed or replaced by any local user.
@@ -81,7 +81,7 @@ pub fn create_owner_writable(path: &Path) -> io::Result<()> {
 }
 
 /// Checks every directory and symbolic link that leads to `path`, for a daemon that runs as `user`. Returns the first
-/// path that deserves a warning.
+/// directory that deserves a warning: it is group-writable, or belongs to neither root nor `user`.
 fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let is_foreign = |metadata: &Metadata| ![0, user].contains(&metadata.uid());
     let foreign = |path: &Path, metadata: &Metadata| DirectoryError::Owner {
@@ -93,13 +93,14 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let mut paths = vec![std::path::absolute(path)?];
     let mut links = 0;
     while let Some(next) = paths.pop() {
-        // Check parents first: other users cannot replace an entry once the entry and its parents have passed.
+        // Check the path from the root down, so that an entry that has passed cannot be replaced through its parents.
         let mut entry = PathBuf::new();
         for component in next.components() {
             let parent = entry.clone();
             entry.push(component);
             let metadata = fs::symlink_metadata(&entry)?;
-            // Any user can claim a name in a directory such as `/tmp`, whereas root assigns the names in `/home`.
+            // Reject another user's entry in a world-writable directory such as `/tmp`, where any user can claim a
+            // name. Elsewhere, as in `/home`, root assigns the names, so such an entry only causes a warning.
             if is_foreign(&metadata) && is_world_writable(&parent) {
                 return Err(foreign(&entry, &metadata));
             }
@@ -128,7 +129,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     if is_foreign(&metadata) {
         return Err(foreign(path, &metadata));
     }
-    // The sticky bit does not protect the directory itself, because users could add files that the daemon reads.
+    // Reject a world-writable `path` even if it is sticky, because users could add files that the daemon reads.
     if is_world_writable(path) {
         return Err(DirectoryError::WorldWritable(path.to_owned()));
     }

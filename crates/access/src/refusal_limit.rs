@@ -10,7 +10,8 @@ const WINDOW: Duration = Duration::from_secs(60);
 const BYTES_MAX: usize = 256 << 10;
 /// Approximate size of the timestamp, the target and the field names of a line.
 const LINE_BYTES: usize = 128;
-/// Maximum number of principals with their own limit. Without authentication a caller can claim any number of principals.
+/// Maximum number of principals that get their own log rate limit. The number is capped because, without
+/// authentication, a caller can claim any number of principals.
 const PRINCIPALS_MAX: usize = 32;
 /// A placeholder principal for callers without a log rate limit of their own: anonymous callers, and all principals
 /// after the first [`PRINCIPALS_MAX`]. These callers share one limit.

@@ -279,7 +279,8 @@ mod tests {
         assert_eq!(authorize(Some("baz"), Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(None, Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(Some("baz"), Some("alice")), (true, Reason::Default));
-        // The object `None` asks to run tasks as every user. Only rules whose `users` are `ANY` or `NONE` match that.
+        // The object `None` asks whether the principal may run tasks as every user. Only rules whose `users` are `ANY`
+        // or `NONE` match such a request.
         assert_eq!(authorize(Some("foo"), None), (false, Reason::Rule(2)));
         assert_eq!(authorize(Some("bar"), None), (true, Reason::Default));
         assert!(acls.allow(None, Action::GetQuotas, None));

@@ -22,7 +22,7 @@ use tokio_util::sync::PollSemaphore;
 /// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
 const LONG_TURN: Duration = Duration::from_micros(200);
 
-/// Total duration of the long polls that may run back to back without a permit.
+/// Total duration of long polls (see `LONG_TURN`) that may run back to back before every poll needs a permit.
 const BURST: Duration = Duration::from_millis(25);
 
 static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);
@@ -32,7 +32,8 @@ static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
 
-/// Detects bursts of long polls that had no permit. It is a leaky bucket: such polls may take half of the time.
+/// Detects bursts of long polls that ran without a permit. This is a leaky bucket, which fills up when such polls take
+/// more than half of the elapsed time.
 struct Bursts {
     start: Instant,
     /// The time at which the bucket will be empty, in nanoseconds since `start`.
@@ -88,7 +89,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     let (mut needs_place, mut held) = (false, None);
     let output = poll_fn(|context| {
         drop(held.take());
-        // `needs_place` stays true until the permit arrives. A permit that nobody takes would block all other waiters.
+        // Use `|=`, so that a connection that has queued for a permit keeps asking even after the burst has ended.
+        // Otherwise the semaphore would assign it a permit that is never used or returned, and block the other waiters.
         needs_place |= !priority.is_raised() && BURSTS.is_full(Instant::now());
         let place = if needs_place { ready!(places.poll_acquire(context)) } else { None };
         let began = Instant::now();

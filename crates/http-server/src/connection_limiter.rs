@@ -85,9 +85,10 @@ impl ConnectionLimiter {
     }
 
     /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
-    /// 1. the oldest unauthenticated connection, if authentication is required and there are enough of these;
-    /// 2. the connection that has been idle longest;
-    /// 3. a connection of the principal with the most connections.
+    /// 1. while few connections are unauthenticated, the connection that `instead_of_newcomer` chooses;
+    /// 2. the oldest unauthenticated connection, if authentication is required;
+    /// 3. the connection that has been idle longest;
+    /// 4. a connection of the principal with the most connections.
     ///
     /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns `None` if no connection
     /// can be evicted.
@@ -106,8 +107,11 @@ impl ConnectionLimiter {
         Some(Admitted::new(self.clone()))
     }
 
-    /// Chooses a connection to close while only a few connections are unauthenticated. Otherwise, at the limit, each new
-    /// connection would close the previous one in the middle of its TLS handshake.
+    /// Chooses an idle connection to close, or else a connection of a principal that uses more than half of the limit.
+    /// Returns `None` if there is neither, or if many connections are unauthenticated.
+    ///
+    /// This spares the unauthenticated connections while they are few. Otherwise, at the limit, each new connection
+    /// would evict the previous new connection in the middle of its TLS handshake.
     fn instead_of_newcomer(&self) -> Option<Arc<Notify>> {
         let limit = self.shared.limit;
         if self.eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
@@ -263,7 +267,8 @@ mod tests {
         assert_eq!((one.is_busy(), one.requests()), (false, 2));
     }
 
-    /// Regression test: one principal filled all connections, and a trickle of new ones then kept every client out.
+    /// Regression test: one principal held all connections. Each new connection then evicted the previous new
+    /// connection before it could authenticate, which locked out all other clients.
     #[test]
     fn newcomer_outlasts_the_connections_of_a_greedy_principal() {
         let limiter = ConnectionLimiter::new(64, true);

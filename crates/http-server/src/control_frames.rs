@@ -39,8 +39,8 @@ const UPDATES_PER_REQUEST: u64 = 2;
 pub(crate) struct ControlFrames {
     scanner: FrameScanner,
     allowed: u64,
-    /// Number of WINDOW_UPDATE frames that the peer may still send before they count against `allowed`, the number of
-    /// control frames that the peer may still send.
+    /// Number of WINDOW_UPDATE frames that the peer may still send for free. Further updates count against `allowed`,
+    /// like other control frames.
     allowed_updates: u64,
     /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
     /// [`BYTES_PER_FRAME`] bytes.

@@ -56,7 +56,8 @@ impl EvictionQueue {
         self.idle.pop_first().map(|(_, leave)| leave)
     }
 
-    /// Returns whether at least `count` connections are unauthenticated. Some that have just authenticated may count too.
+    /// Returns whether at least `count` connections are unauthenticated. May overcount, because connections that have
+    /// authenticated are removed only from the front of the queue.
     pub(crate) fn has_unauthenticated(&mut self, count: usize) -> bool {
         while let Some(oldest) = self.unauthenticated.first_entry()
             && oldest.get().0.is_recorded()

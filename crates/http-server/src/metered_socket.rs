@@ -117,7 +117,8 @@ mod tests {
     use crate::connection_limiter::ConnectionLimiter;
     use crate::unread::Unread;
 
-    /// Regression test: thousands of unfinished TLS handshakes grew faster than their connections were closed.
+    /// Regression test: thousands of unfinished TLS handshakes took memory faster than the server freed it by closing
+    /// their connections.
     #[tokio::test]
     async fn stops_reading_from_a_stranger_while_other_connections_are_still_closing() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");

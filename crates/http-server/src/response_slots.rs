@@ -39,7 +39,7 @@ impl ResponseSlots {
         request: Request<Body>,
         answer: impl FnOnce(Request<Body>) -> F,
     ) -> F::Output {
-        // Handlers of these methods do not read a body.
+        // Handlers of GET and HEAD requests do not read a body, so these requests take their slot at once.
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if is_read || request.body().is_end_stream() {
             // `acquire` cannot fail, because the semaphore is never closed.

@@ -39,8 +39,8 @@ use crate::unread::{
 };
 use crate::web_pages::PageRules;
 
-/// Size of the two buffers that tonic keeps for each open stream of the reflection and health services. Those services
-/// need no permission.
+/// Total size of the two buffers that tonic keeps for each open stream of the reflection and health services. The
+/// buffers count against the connection's memory, because a caller needs no permission to open such streams.
 const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 
 /// Response to a peer that is refused at the connection limit.

@@ -78,9 +78,9 @@ impl PageRules {
         // name both in the URI and in `Host`, so check both places.
         let named = || request.uri().authority().into_iter().chain(&host);
         if let Some(unknown) = named().find(|name| !is_encrypted && !self.knows(name.host())) {
-            // The error response repeats the host name, so truncate the name to the maximum DNS name length. A 60 KB
-            // response would not fit in the socket buffers. A peer that does not read could then keep that response and
-            // its next request in the server's memory.
+            // Truncate the host name to the maximum DNS name length, because the error response repeats it. A 60 KB
+            // name would make the response too large for the socket buffers. A peer that does not read could then keep
+            // that response, and its next request, in the server's memory.
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageRefusal::UnknownHost(name));
         }
@@ -100,9 +100,10 @@ impl PageRules {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
             // Neither `Sec-Fetch-Site` nor `Origin` is present. The request comes from a client that is not a browser,
-            // or from a web page that loads an image. Refuse a browser's request if it is a GET with side effects. Also
-            // refuse it if it names an alias of loopback such as 0.0.0.0: a page can use such an alias to reach this
-            // machine without the browser adding `Sec-Fetch-Site`.
+            // or from a web page that loads an image. Refuse a browser's request in two cases:
+            // - It is a GET with side effects.
+            // - It names an alias of loopback such as 0.0.0.0. A page can use such an alias to reach this machine
+            //   without the browser adding `Sec-Fetch-Site`.
             (None, None) => {
                 let is_disguised = || named().any(|name| is_loopback_alias(name.host()));
                 !(is_browser(headers) && (changes_by_get(request) || is_disguised()))

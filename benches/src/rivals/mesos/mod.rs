@@ -33,7 +33,7 @@ const FLAGS: [(&str, &str); 10] = [
     ("MESOS_ISOLATION", "posix/cpu,posix/mem"),
     ("MESOS_SYSTEMD_ENABLE_SUPPORT", "false"),
     ("MESOS_HTTP_COMMAND_EXECUTOR", "true"),
-    // Both intervals default to one second, which suits large clusters but would dominate the times here.
+    // Shorten both intervals. Their default of one second suits large clusters but would dominate the measured times.
     ("MESOS_ALLOCATION_INTERVAL", "5ms"),
     ("MESOS_REGISTRATION_BACKOFF_FACTOR", "5ms"),
 ];

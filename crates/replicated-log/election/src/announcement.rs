@@ -70,7 +70,7 @@ pub(crate) fn address(info: &MasterInfo) -> Option<Address> {
         Some((ip, u16::try_from(address.port).ok()?))
     });
     let (ip, port) = given.or_else(|| {
-        // The field holds the address bytes in network order, read as a little-endian integer.
+        // `info.ip` holds the address bytes in network order, read as a little-endian integer.
         let ip = Ipv4Addr::from(info.ip.to_le_bytes());
         Some((std::net::IpAddr::V4(ip), u16::try_from(info.port).ok()?))
     })?;

@@ -135,7 +135,7 @@ impl World {
             self.nodes[who].heard = None;
             return;
         }
-        // In one of four steps, a leader with a majority commits an entry. Nodes that it cannot reach fall behind.
+        // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot reach fall behind.
         if reached.len() >= self.majority() && self.below(4) == 0 {
             self.nodes[who].log = (term, self.nodes[who].log.1 + 1);
         }

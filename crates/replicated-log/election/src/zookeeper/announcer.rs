@@ -154,7 +154,7 @@ struct Keeper {
     noted: Requests,
     /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated warnings.
     last_logged_stray: Option<NodeName>,
-    /// True if the URL has a password and the current session has not yet protected the masters' path.
+    /// True if the URL has a password and this session has not yet restricted write access to the masters' path.
     must_protect: bool,
     zero: Instant,
     backoff: Backoff,

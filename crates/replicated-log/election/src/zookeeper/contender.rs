@@ -46,7 +46,8 @@ impl Contender {
         election: ElectionSettings,
     ) -> Self {
         let election = Election::new(election, board.seed);
-        // The znode of a dead leader expires after one session timeout.
+        // Wait two session timeouts before warning that there is no leader: a dead leader's znode stays first until its
+        // session times out.
         let patience = board.session_timeout.saturating_mul(2);
         let board = Announcer::start(url, info, board);
         board.follow();

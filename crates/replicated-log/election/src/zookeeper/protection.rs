@@ -8,9 +8,9 @@ use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission,
 use crate::announcement::NodeName;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Name of a persistent child of the masters' path. The ACL of a znode's parent decides who may delete the znode, and
-/// ZooKeeper's root is open to anyone by default. A znode with a child cannot be deleted, so this child keeps an
-/// attacker from replacing the path while no master runs. Mesos creates a child of this name, so its clients skip it.
+/// Name of a persistent child znode that keeps an attacker from replacing the masters' path while no master runs.
+/// Without a child, anyone could delete the path: the ACL of a znode's parent controls deletion, and ZooKeeper's root
+/// is open to anyone by default. Mesos creates a child of the same name, so Mesos clients skip it.
 const ANCHOR: &str = "log_replicas";
 
 /// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials, anyone can read the
@@ -22,7 +22,8 @@ pub(super) fn acl(url: &ZooKeeperUrl) -> Vec<Acl> {
     }
 }
 
-/// Protects the existing path of `url`, which must have credentials.
+/// Restricts the ACL of the masters' path if anyone may change the path, and creates the `ANCHOR` child. The path must
+/// exist, and `url` must have credentials.
 pub(super) async fn protect(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
     let (entries, _) = client.get_acl(url.path()).await?;
     if entries.iter().any(lets_anyone_change) {
@@ -52,7 +53,8 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
             zookeeper = %url,
             "anyone could change the masters' path in ZooKeeper; changes now need the password"
         ),
-        // Announce the master anyway. Otherwise clients would find only the znodes of an attacker.
+        // This master may not change the ACL. Return `Ok`, so that it still creates its znode. Otherwise clients would
+        // find only the znodes of an attacker.
         Err(Error::NoAuth) => {
             tracing::error!(
                 zookeeper = %url,
@@ -64,11 +66,11 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
-    // Anyone may have created the existing znodes. Masters that know the password create their znodes again.
+    // Delete the existing znodes, because anyone may have created them. Masters that know the password recreate theirs.
     let names = client.list_children(url.path()).await?;
     for name in names.iter().filter(|name| *name == ANCHOR || NodeName::parse(name).is_some()) {
         match client.delete(&format!("{}/{name}", url.path()), None).await {
-            // A znode with children is persistent, so it does not count as a master.
+            // Ignore `NotEmpty`: a znode with children is persistent, so it does not count as a master.
             Ok(()) | Err(Error::NoNode | Error::NotEmpty) => {}
             Err(error) => return Err(error),
         }

@@ -21,8 +21,9 @@ pub(super) async fn open(url: &ZooKeeperUrl, timeout: Duration) -> Result<Client
     connector.connect(&url.servers_text()).await
 }
 
-/// Reads a master's znode. Returns `None` if the znode is gone, or is not ephemeral and readable, as the znodes of
-/// Mezzo and Mesos masters always are. A persistent znode never expires, and cannot be deleted while it has a child.
+/// Reads a master's znode. Returns `None` if the znode is gone, unreadable or persistent. Mezzo and Mesos masters
+/// create only readable, ephemeral znodes. A persistent znode must not count as a master, because it never expires and
+/// cannot be deleted while it has a child.
 pub(super) async fn read_ephemeral(
     client: &Client,
     path: &str,
