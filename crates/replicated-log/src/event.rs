@@ -24,9 +24,9 @@ pub enum LogEvent {
     /// The proposal, read or membership change with this token was dropped and will never take effect.
     Dropped { token: u64, reason: DropReason },
 
-    /// The proposal with this token may or may not be committed. Either a snapshot was installed
-    /// ([`LogEvent::Restored`]), and the application must look for the proposal's effect in the restored state, or this
-    /// node was removed ([`LogEvent::Removed`]), or it has had no leader for 32 election timeouts.
+    /// The proposal with this token may or may not be committed. This happens if a snapshot was installed
+    /// ([`LogEvent::Restored`]), if this node was removed ([`LogEvent::Removed`]), or if it has had no leader for 32
+    /// election timeouts. After a snapshot, the application must look for the proposal's effect in the restored state.
     Uncertain { token: u64 },
 
     /// A linearizable read is ready. `index` covers every write acknowledged before the call to

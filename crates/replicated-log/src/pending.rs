@@ -26,8 +26,8 @@ impl Pending {
 
     /// Returns the token of the proposal that became the committed entry (`index`, `term`), if any.
     ///
-    /// Calls `drop` for proposals that can never be committed: their index is taken, or an entry of a later
-    /// term is committed before them (raft's log matching and leader completeness).
+    /// Calls `drop` for each proposal that can never be committed, because another entry was committed at its index, or
+    /// an entry of a later term was committed at a lower index.
     pub fn settle(&mut self, index: u64, term: u64, mut drop: impl FnMut(u64)) -> Option<u64> {
         while let Some(first) = self.proposals.front() {
             if (first.index, first.term) == (index, term) {

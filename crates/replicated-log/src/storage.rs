@@ -107,7 +107,7 @@ impl LogStorage {
         }
         // Applied and compacted entries must have been committed, so raise the commit index to cover them.
         storage.hard_state.commit = storage.hard_state.commit.max(applied).max(storage.base.index);
-        // Upgrade a log from before multi-node support with a node id and a group id.
+        // Releases that supported only single-node groups stored neither a node id nor a group id, so add both now.
         if state.node.is_none() {
             let group = config.group_if_founded;
             let mut batch = Batch::new();
@@ -453,8 +453,8 @@ fn create(
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
-    // Refuse an existing log if the configuration names several initial members, but not those that the log was created
-    // with. The node would otherwise start a new group, and mistake its old entries for entries of that group's leader.
+    // If the configuration names several initial members, they must be the members that the log was created with. The
+    // node would otherwise start a new group, and mistake its old entries for entries of that group's leader.
     let mut founders = config.founders.clone();
     founders.sort_unstable();
     if founders.len() > 1 && founders != state.founders {

@@ -16,8 +16,8 @@ pub(crate) struct Transfers {
     /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
     /// up meanwhile, because raft sends the recipient no entries until then.
     running: BTreeSet<u64>,
-    /// For each recipient, the log index up to which its snapshot is known to reach; the snapshot may be newer. A
-    /// recipient is removed from the map once it has acknowledged the entries up to that index.
+    /// For each recipient, the log index that its snapshot covers at least. A recipient is removed from the map once it
+    /// has acknowledged the entries up to that index.
     awaited: BTreeMap<u64, u64>,
     /// Retry state by recipient: the number of snapshot transfers attempted, and the earliest tick for the next
     /// attempt.
@@ -139,8 +139,8 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.needed().is_none());
-        // `end` returns true, so that raft is told, even if the recipient has caught up while the snapshot was being
-        // sent.
+        // Even if the recipient has caught up during the transfer, `end` returns true, so that the caller reports the
+        // end of the transfer to raft.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));

@@ -64,8 +64,8 @@ pub struct Inbox {
     /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
     /// limit disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
-    /// For each node id, the random id (`life`) of the process that last presented this group's id in a connection
-    /// handshake. Each process chooses that id at startup, so the id changes when a node restarts.
+    /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
+    /// random id (`life`) that it chooses at startup.
     pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::about`] of each other node.
     pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,

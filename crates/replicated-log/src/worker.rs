@@ -132,7 +132,8 @@ impl Worker {
             match command {
                 Command::Read { token } => node.read_index(token, &mut emit),
                 Command::Change { token, change } => {
-                    // Process earlier messages first, because they may affect whether the membership change is allowed.
+                    // Let raft finish processing the messages received so far, because they may affect whether the
+                    // membership change is allowed.
                     node.drive(&mut emit)?;
                     node.propose_change(token, change, &mut emit);
                 }

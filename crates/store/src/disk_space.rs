@@ -76,7 +76,8 @@ impl DiskSpace {
         RESERVE_BYTES.min(self.total / RESERVE_SHARE)
     }
 
-    /// Returns whether free space is at least 25 % above the headroom. This hysteresis prevents flapping.
+    /// Returns whether there is enough free space to resume accepting new work: 25 % more than the threshold at which
+    /// work is rejected (`headroom`). The margin prevents flapping.
     fn is_comfortable(self) -> bool {
         self.free >= self.headroom() + self.headroom() / 4 && !self.lacks_inodes
     }

@@ -401,8 +401,8 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs the WAL. If `looks` is true, also checks the store's directory, maintains the reserve file and extends
-    /// the WAL file.
+    /// Syncs the WAL. If `looks` is true, also checks that the store's directory still exists, deletes or recreates the
+    /// reserve file (space kept for a full disk), and extends the WAL file to its preallocated size.
     fn sync(&self, looks: bool) -> Result<Synced, WriteError> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let sequence = self.db.latest_sequence_number();

@@ -12,8 +12,8 @@ pub struct Layout {
     /// The format version that a newly created store gets; defaults to `version`.
     /// [`Batch::add_format`](crate::Batch::add_format) raises a store's version later.
     pub first_version: u32,
-    /// Names of the column families. Missing families are created, and unlisted families are kept. Add new
-    /// names at the end, because repair identifies families by position.
+    /// Names of the column families. Opening a store creates missing families and keeps unlisted families. Add new
+    /// names at the end, because a repair identifies families by their position in this list.
     pub families: Vec<&'static str>,
 }
 

@@ -272,8 +272,8 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
                 found.push(Err(began));
-                // This record starts a new batch, but the previous batch never ended. That batch is now reported as
-                // damaged, so process this record again.
+                // This record starts a new batch, but the previous batch never ended and was just reported as damaged.
+                // Process this record again, now that no batch is in progress.
                 continue;
             }
             (FULL, None) => found.push(Ok(data.to_owned())),

@@ -192,7 +192,7 @@ impl ContainerRequest {
             || (has_capabilities && !self.has_user_namespace())
     }
 
-    /// Returns all images: first the root file system, then the volumes in their order.
+    /// Returns all images of the container: first that of the root file system, then those of the volumes in order.
     pub fn images(&self) -> impl Iterator<Item = &ImageRequest> {
         let volumes = self.volumes.iter().filter_map(|volume| match &volume.source {
             VolumeSource::Image(image) => Some(image),

@@ -174,7 +174,7 @@ impl ResourceOperation {
     }
 
     /// Returns the operation with each existing volume's creator and mount settings copied from `total`, the agent's
-    /// resources. The request's own values cannot be trusted: a volume matches regardless of these fields.
+    /// resources. A request could give false values for these fields, because volume comparisons ignore them.
     pub fn with_volumes_of(&self, total: &Resources) -> ResourceOperation {
         if !matches!(self, Self::Destroy { .. } | Self::Grow { .. } | Self::Shrink { .. }) {
             return self.clone();

@@ -20,8 +20,8 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Matching this many bytes of compiled regular expressions takes about as long as one basic check of whether an agent
-/// can be offered to a framework. It therefore counts as one check towards the work limit of an allocation pass.
+/// Converts the size of compiled regular expressions to the unit of the allocator's work limit, the *check* (trying one
+/// agent for one framework). Matching an expression of this many bytes takes about as long as one check.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]

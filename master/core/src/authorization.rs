@@ -153,8 +153,8 @@ pub(crate) fn may_rescind(
     role: &str,
 ) -> bool {
     let for_role = |action| acls.allow(principal, action, Some(role));
-    // The ACLs for UNRESERVE and DESTROY name principals instead of roles. Unless the caller has that permission for
-    // all principals, the permission for the opposite operation decides.
+    // The ACLs for UNRESERVE and DESTROY name principals, so they cannot be checked against `role`. The caller needs
+    // either that permission for all principals, or the permission to RESERVE or CREATE for `role`.
     match operation {
         ResourceOperation::Reserve { .. } => for_role(Action::ReserveResources),
         ResourceOperation::Unreserve { .. } => {

@@ -70,8 +70,8 @@ impl LocalIdentity {
                  this cluster's data or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
-            // Until both nodes know their group id, compare the hashes of their initial members. A joining node has no
-            // such hash and is accepted, because it has no data that could come from another group.
+            // If either node does not know its group id yet, compare the hashes of their initial members instead. A
+            // joining node has no such hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
                     "node {from} and node {own} were started with different lists of initial members: use the \

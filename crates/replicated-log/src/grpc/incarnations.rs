@@ -25,8 +25,8 @@ pub(super) struct Incarnations {
 
 #[derive(Debug)]
 struct Speaker {
-    /// The random id of the process that is currently accepted as this node. Each stream from that process holds a
-    /// receiver, through which the stream learns that another process has replaced its process.
+    /// The random id of the process that is currently accepted as this node. Each incoming stream watches this value to
+    /// learn when another process takes over the node id.
     life: watch::Sender<Bytes>,
     before: Bytes,
     /// The id of another process that was connected under the same node id at the same time as the accepted process.
@@ -42,7 +42,7 @@ pub(super) struct StreamPermit {
 }
 
 impl StreamPermit {
-    /// Waits until another process replaces this process.
+    /// Waits until another process takes over the node id from the process that opened this stream.
     pub async fn replaced(&mut self) {
         let is_replaced = match &mut self.current {
             // `wait_for` fails if the node id was removed from the table of tracked nodes. No other process has taken

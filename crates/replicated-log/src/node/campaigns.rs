@@ -6,8 +6,8 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// Sets how long this node postpones its own campaign after the leader is lost, if another node has already asked for
-/// its vote. The delay is the election timeout divided by this number. It lets the other node win first.
+/// Divisor of the election timeout. If the leader is lost and another node has already asked for this node's vote, this
+/// node delays its own campaign by that fraction of the timeout, so that the other node can win first.
 const PATIENCE: usize = 50;
 
 impl Node {

@@ -70,8 +70,8 @@ impl Node {
             return;
         }
         let group = self.config.group_if_founded;
-        // Raft rejects proposals during a leadership transfer. Set `founding`, which marks the group id as proposed in
-        // this term, only on success, so that a later call tries again.
+        // Raft rejects proposals during a leadership transfer. Record the proposal in `founding` only if raft accepts
+        // it, so that a later call tries again after a rejection.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

@@ -16,7 +16,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Creates those of `families` that do not exist yet.
+    /// Creates the column families in `families` that do not exist yet.
     pub fn add(&mut self, families: &[&'static str]) {
         for family in families {
             self.tables.entry(family).or_default();

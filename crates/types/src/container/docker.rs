@@ -9,8 +9,8 @@ use super::{
     VolumeRequest, VolumeSource, capability_bit,
 };
 
-/// Parameters that are accepted and have no effect. They describe the container, or they set something that the task's
-/// resources or its framework decide. `docs/images.md` gives the reason for each.
+/// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
+/// task's resources or its framework already determine. `docs/images.md` gives the reason for each.
 const WITHOUT_EFFECT: [&str; 10] = [
     "cpu-shares",
     "gpus",

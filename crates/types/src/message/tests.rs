@@ -200,7 +200,8 @@ fn an_error_names_the_resource() {
     );
 }
 
-/// Regression test: the sum was accepted, but the message that it was converted to was invalid.
+/// Regression test: amounts whose sum exceeds the maximum were accepted and merged. Converting the merged resource to
+/// protobuf then gave an invalid message.
 #[test]
 fn rejects_amounts_whose_sum_exceeds_the_maximum() {
     let half = message(&scalar("mem", "5e11", ""));

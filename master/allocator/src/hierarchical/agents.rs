@@ -107,8 +107,8 @@ pub(super) struct Agent {
     held: Vec<(NodeId, Resources)>,
     /// The sum of the resources in `held`. It is updated incrementally, because `held` can have thousands of entries.
     allocated: Resources,
-    /// True if the same port or set item is allocated more than once. `allocated` contains such a port only once, so
-    /// subtracting one release would remove a port that is still in use. `allocated` is then summed up from scratch.
+    /// True if the same port or set item is allocated more than once. `allocated` lists such a port only once, so
+    /// subtracting it would drop a port that is still in use. While this is true, each release recomputes `allocated`.
     has_overlaps: bool,
     /// Shared volumes that are in an outstanding offer.
     lent: Resources,

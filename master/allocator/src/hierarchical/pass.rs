@@ -188,9 +188,9 @@ impl HierarchicalAllocator {
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
-    /// It can stop if the role of `client` has reached its quota limit: such roles sort last, so all remaining roles
-    /// are at their limits too. Always returns false if a role at its limit might still get an offer: if the agent has
-    /// free reserved, revocable or shared resources, or if any framework sets its own minimum offer size.
+    /// It can stop if the role of `client` has reached its quota limit, because such roles sort last. Two cases are
+    /// excepted, because a role at its limit might still get an offer: the agent has free reserved, revocable or shared
+    /// resources, or some framework sets its own minimum offer size.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0

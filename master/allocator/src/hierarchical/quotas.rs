@@ -467,17 +467,17 @@ impl Quotas {
         self.headroom.forget(agent);
     }
 
-    /// Returns agents to put back into the work queue: their resources were kept out of offers to cover quota
-    /// guarantees, and may now be offered. Returns no agents while the guarantees still need all free resources of
-    /// those kinds, unless a role's unmet guarantee grew, so that this role may take them.
+    /// Returns the agents to put back into the work queue because resources that were withheld for quota guarantees may
+    /// now be offered. That is the case if more is free than the guarantees need. It is also the case if a role's unmet
+    /// guarantee grew, because that role may take the withheld resources.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// Resets the limit on how many agents `woken` may return to `WOKEN_PER_PASS`. These are agents whose resources
-    /// were kept out of offers for quota guarantees. Called after each allocation pass.
+    /// Lets `woken` requeue up to `WOKEN_PER_PASS` agents again whose resources were withheld for quota guarantees.
+    /// Called after each allocation pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }

@@ -75,7 +75,8 @@ impl RefusalBudgets {
     }
 }
 
-/// A list of declined resources. It counts once, however many filters of the principal share it.
+/// A list of declined resources. Its memory counts only once against the principal's budget, even if several decline
+/// filters share the list.
 struct List {
     resources: Resources,
     bytes: usize,

@@ -407,8 +407,8 @@ impl RoleTree {
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.at()].place);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
-            // Require wider gaps between the sort keys the more siblings are renumbered. A large, expensive renumbering
-            // then leaves room for many insertions before it is needed again.
+            // The required gap between sort keys grows with the number of renumbered siblings. A large, expensive
+            // renumbering then leaves room for many insertions before it is needed again.
             if gap >= count * GAP {
                 return self.move_apart(&neighbours, first, gap);
             }

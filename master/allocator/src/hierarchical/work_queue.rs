@@ -144,8 +144,8 @@ impl WorkQueue {
         Some(Item::Some(next, nodes))
     }
 
-    /// Stops checking agents for the frameworks of the role `node`, which `start_round` began. Called when the role has
-    /// reached its quota limit.
+    /// Cancels the scan of all agents that `start_round` began for the role `node`. Called when the role has reached
+    /// its quota limit.
     pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }

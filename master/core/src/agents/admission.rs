@@ -34,7 +34,7 @@ impl Master {
 
     /// Returns an error message if the caller registers under the id of an agent that belongs to another principal. The
     /// caller would otherwise get that agent's tasks and their secrets. A caller without a principal is allowed,
-    /// because the cluster then does not authenticate agents.
+    /// because that occurs only if the cluster does not authenticate agents.
     pub(super) fn principal_mismatch(
         &self,
         known: Option<&AgentId>,

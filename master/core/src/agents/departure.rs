@@ -164,7 +164,7 @@ impl Master {
         self.attend_all(now, agent.tasks());
     }
 
-    /// Removes the frameworks of the `lost` tasks that are unattended (run without a scheduler) and have no tasks left.
+    /// Removes each framework of the `lost` tasks if it is unattended (runs without a scheduler) and has no tasks left.
     /// See `attend`.
     pub(super) fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =

@@ -25,8 +25,8 @@ pub(super) struct RegistrationContext {
     pub(super) rebooted: bool,
     /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
     pub(super) given_up: bool,
-    /// The agent's resources, used to validate reported tasks and executors that the master does not know yet. The
-    /// master ignores any resource of theirs whose kind is not in this list.
+    /// The agent's resources. If the agent reports a task or executor that the master does not know yet, the master
+    /// counts only the kinds of resources that are in this list.
     pub(super) reportable: Resources,
 }
 
@@ -166,7 +166,7 @@ impl Master {
         self.send_status(framework, status, Position(0));
     }
 
-    /// Ends the tasks that the agent did not report, and removes them from the registry with one command.
+    /// Ends the tasks that the agent did not report, and removes them from the registry in one log entry.
     fn settle_missing(
         &mut self,
         now: Now,

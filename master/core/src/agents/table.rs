@@ -155,7 +155,7 @@ impl Agents {
         Some(link)
     }
 
-    /// Marks a disconnected agent unreachable, and drops its description except for hostname, port and id.
+    /// Marks a disconnected agent unreachable, and drops its `AgentInfo` except for hostname, port and id.
     pub(crate) fn mark_unreachable(&mut self, now: Now, id: &AgentId) -> Option<&mut Agent> {
         let agent = self.by_id.get_mut(id)?;
         self.recovered.remove(id);

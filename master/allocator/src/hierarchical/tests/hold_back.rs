@@ -66,9 +66,9 @@ fn hold_back_expires_and_has_cooldown() {
     assert_eq!(a.poll_timeout(), Some(at(21_000).mono_ns));
     assert_eq!(allocate(&mut a, at(21_000)), ["small r s1 cpus:1; mem:100"]);
 
-    // Holding the agent back for `large` (not offering it to other frameworks) timed out at second 21. The agent cannot
-    // be held back again for 90 s, nine times that timeout. A framework that never gets its large offer thus cannot
-    // starve small frameworks.
+    // At second 21 the allocator stopped withholding the agent for `large`, because the 10 s limit expired. A cooldown
+    // of 90 s follows, in which the agent cannot be withheld again. A framework that never gets its large offer thus
+    // cannot starve small frameworks.
     recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);

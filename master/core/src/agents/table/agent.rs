@@ -19,7 +19,7 @@ use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(in crate::agents) id: AgentId,
-    /// The agent's description. For an unreachable agent, only the fields that [`identity`] keeps.
+    /// The `AgentInfo` that the agent reported. For an unreachable agent it has only the hostname, port and id.
     pub(in crate::agents) info: v1::AgentInfo,
     /// Number of bytes that this record counts against the memory budget of the agent's principal.
     pub(super) bytes: usize,
