@@ -166,8 +166,8 @@ fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
     }
 }
 
-/// Reports received and processed calls per principal. The difference is the number of rate-limited calls that
-/// wait (`docs/framework-rate-limiting.md` of Mesos).
+/// Reports received and processed calls per principal. The difference is the number of calls that a rate limit has
+/// queued or dropped (`docs/framework-rate-limiting.md` of Mesos).
 fn read_messages(statistics: &Statistics, readings: &mut Readings) {
     for (principal, counts) in statistics.messages.iter() {
         let name = |what: &str| format!("frameworks/{principal}/{what}");

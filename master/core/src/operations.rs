@@ -138,7 +138,8 @@ impl Master {
         self.view_operation(uuid);
     }
 
-    /// Returns the agent's total if all pending operations that are still applicable succeed.
+    /// Returns the total resources that the agent will have if its pending operations succeed. Skips operations that
+    /// can no longer be applied.
     fn total_in_flight(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::default() };
         let mut total = agent.confirmed().clone();
@@ -225,7 +226,7 @@ impl Master {
     }
 }
 
-/// Returns whether any step consumes a resource that matches one of `resources`, ignoring amounts.
+/// Returns whether any conversion in `steps` consumes a resource that matches one of `resources`, ignoring amounts.
 pub(crate) fn touches(steps: &[Conversion], resources: &Resources) -> bool {
     steps.iter().any(|step| {
         step.consumed

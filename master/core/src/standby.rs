@@ -63,7 +63,8 @@ impl Standby {
         }
     }
 
-    /// Applies one committed command. Equivalent to [`Registry::apply`] followed by [`Standby::load`].
+    /// Applies one committed command. The result is the same as applying the command with [`Registry::apply`] and then
+    /// loading that registry with [`Standby::load`].
     pub fn apply(&mut self, now: Now, command: &Command) {
         match &command.command {
             Some(Kind::PutAgent(put)) => {

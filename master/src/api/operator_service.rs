@@ -72,7 +72,8 @@ pub(crate) struct OperatorService {
 
 impl OperatorService {
     pub(crate) fn new(context: Context) -> Self {
-        // tonic decodes the requests of the other methods on the async runtime's threads. They contain little more than ids.
+        // tonic's generated server handles all methods except `Invoke`, `List` and `Subscribe`. It decodes on the async
+        // runtime's threads, so accept only small requests; these methods take little more than ids.
         let others = OperatorServer::new(Api::new(context.clone()))
             .max_decoding_message_size(SMALL_MESSAGE_BYTES)
             .max_encoding_message_size(usize::MAX);

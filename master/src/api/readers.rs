@@ -53,7 +53,8 @@ impl Readers {
         }
     }
 
-    /// Builds a response from the current state, then waits until the read is confirmed as linearizable.
+    /// Builds a response from the current state. Then waits until that state is committed and a quorum has confirmed
+    /// that this master still leads (a linearizable read).
     ///
     /// # Errors
     /// Returns the HTTP error response to send.

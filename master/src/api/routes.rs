@@ -119,8 +119,8 @@ pub(super) fn health(store: &Store) -> Response {
     (StatusCode::OK, body).into_response()
 }
 
-/// Normalises a path. Strips `/master`, and for read-only endpoints any subpath (as libprocess does) and the
-/// `.json` suffix of old tools.
+/// Normalises a path by stripping the prefix `/master`. For read-only endpoints, also strips any subpath (as libprocess
+/// does) and the `.json` suffix that old tools append.
 pub(crate) fn endpoint(path: &str) -> &str {
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,

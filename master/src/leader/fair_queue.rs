@@ -1,16 +1,15 @@
 //! Fair order of the messages of several callers.
 //!
-//! Some calls take a thousand times as long as usual. If the master carried out calls in the order in which they arrive, one
-//! framework could hold up all other frameworks. Therefore each caller has its own queue, and the caller whose messages have
-//! taken the least time is next. This is start-time fair queueing (Goyal, Vin and Cheng 1996), with the measured time of each
-//! message as its length.
+//! Some calls take a thousand times as long as usual. If the master carried out calls in order of arrival, one
+//! framework could hold up all other frameworks. Therefore each caller has its own queue, and the caller whose messages
+//! have taken the least time is served next. This is start-time fair queueing (Goyal, Vin and Cheng 1996), with a
+//! message's processing time in place of a packet's length.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Number of tracked callers up to which idle callers are kept. Above this number, callers without waiting messages may
-/// be removed, to limit memory.
+/// Number of tracked callers above which callers without waiting messages may be forgotten, to limit memory.
 const IDLE_MAX: usize = 1024;
 
 /// The waiting messages of all callers.

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
 
-/// Maximum memory of one caller's waiting calls. Large calls do not count here, because the global request memory
-/// budget limits them. The limit on connections is not enough to bound this memory, because a call stays queued after
+/// Maximum memory of one caller's waiting calls. The content of a large call does not count here, because the global
+/// request memory budget limits it. Limiting connections would not bound this memory, because a call stays queued after
 /// its client disconnects.
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.

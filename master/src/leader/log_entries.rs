@@ -45,9 +45,8 @@ pub(crate) struct TooLarge {
 struct Waiting {
     command: Command,
     bytes: usize,
-    /// The core numbers its commands with consecutive positions. Once this command is appended, all commands up to this
-    /// position are completely in the log. If a large command was split, only its last part completes the position of
-    /// that command.
+    /// The position (sequence number) of the last command that is completely in the log once this command is appended.
+    /// If a large command was split, only its last part has that command's position.
     completes: Position,
 }
 

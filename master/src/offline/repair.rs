@@ -1,9 +1,10 @@
 //! `mezzo master repair`: builds a consistent store from a damaged store.
 //!
-//! Records that are unreadable or do not match their key are dropped. The cluster keeps its id, and no id or
-//! term is reused.
+//! Records that are unreadable or do not match their key are dropped. The cluster keeps its id, and no id or term is
+//! reused.
 //!
-//! A master with peers is only checked, not repaired: it would lack data that it has acknowledged to them.
+//! A master with peers is only checked, not repaired. A repair could drop log entries that the master has acknowledged,
+//! and its peers rely on those entries being stored.
 
 mod registry;
 

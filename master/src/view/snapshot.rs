@@ -160,7 +160,7 @@ impl Snapshot {
         pieces
     }
 
-    /// Encodes the inner message, such as `GetTasks`.
+    /// Encodes the result of `read`, such as `GetTasks`, without the enclosing `Response`.
     pub(super) fn protobuf(&self, read: Read) -> Answer {
         self.asked.note(Form::Protobuf);
         let mut parts = Parts::default();

@@ -207,8 +207,8 @@ impl View {
             let mut state = self.lock();
             (std::mem::take(&mut state.events), state.last_event + 1)
         };
-        // Read the encodings after taking the events. A subscriber that registers later starts from a snapshot that
-        // includes these events, so it never encodes them.
+        // Look up which encodings the subscribers use only after taking the events. A subscriber that registers after
+        // this point starts from a snapshot that includes these events, so it does not need them in its encoding.
         let encodings = self.hub.encodings();
         let mut first = end - cells.len() as u64;
         let mut rest = cells.as_slice();

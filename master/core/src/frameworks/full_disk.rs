@@ -1,7 +1,8 @@
 //! Limits what resubscriptions write while the master's disk is full.
 //!
-//! A full disk must not keep a framework from resubscribing, even with a changed `FrameworkInfo`, because its failover
-//! timeout would end its tasks. But each change is written, and the store's reserve is small.
+//! A full disk must not keep a framework from resubscribing, even with a changed `FrameworkInfo`. Otherwise its
+//! failover timeout would expire and its tasks would be killed. But each changed `FrameworkInfo` is written to the
+//! disk, where the store keeps only a little space in reserve.
 
 use std::collections::BTreeMap;
 

@@ -345,7 +345,8 @@ pub(crate) fn options(
     }
 }
 
-/// Returns the minimum offer size by role. An offer must contain one of the alternatives.
+/// Returns the framework's minimum offer sizes by role. A role can have several alternative minimums, and an offer must
+/// meet at least one of them.
 fn min_allocatable(info: &v1::FrameworkInfo) -> BTreeMap<String, Vec<Quantities>> {
     let quantities = |wanted: &BTreeMap<String, v1::value::Scalar>| {
         let amounts = wanted.iter().map(|(name, quantity)| {

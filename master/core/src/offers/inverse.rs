@@ -26,8 +26,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct InverseOffers {
     out: BTreeMap<OfferId, (AgentId, FrameworkId)>,
-    /// The inverse offer and the response for each pair of an agent scheduled for maintenance and a framework that
-    /// holds resources on it.
+    /// The inverse offer and the framework's response, by agent and framework. An entry is created when a framework
+    /// holds resources on an agent that is scheduled for maintenance.
     asked: BTreeMap<(AgentId, FrameworkId), Asked>,
     /// Agents that may need inverse offers. They are checked once the current input has been handled.
     due: BTreeSet<AgentId>,

@@ -12,8 +12,8 @@ use mezzo_types::Uuid16;
 
 use super::Operation;
 
-/// Maximum number of a principal's pending operations on one agent. This leaves room for a large ACCEPT, and is below
-/// the 4096 waiting messages at which a busy agent reconnects.
+/// Maximum number of a principal's pending operations on one agent. The value allows a large ACCEPT. It is below 4096,
+/// because a busy agent reconnects once that many messages are waiting.
 const PENDING_OPERATIONS_MAX: usize = 3000;
 
 /// Size of a principal's pending operations on one agent at which the master refuses the next operation. Master and
@@ -27,7 +27,8 @@ const PENDING_VOLUMES_MAX: usize = 256;
 /// The operations that this master sent to one agent and that have not ended yet.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// The principal and the load of each operation. The empty name stands for callers without a principal.
+    /// The principal of each operation, and the amounts that the operation counts towards the limits. The empty name
+    /// stands for callers without a principal.
     by_uuid: BTreeMap<Uuid16, (String, Load)>,
     /// The total load of each principal that has pending operations.
     by_principal: BTreeMap<String, Load>,
@@ -42,8 +43,8 @@ struct Load {
 }
 
 impl Backlog {
-    /// Checks that the principal may send an operation of this kind to the agent now. The new operation does not count,
-    /// so that an operation of any size can succeed.
+    /// Checks that the principal may send an operation of this kind to the agent now. Only the operations that are
+    /// already pending count towards the limits, so that even a single operation above a limit can succeed.
     pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), String> {
         let Some(load) = self.by_principal.get(principal.unwrap_or_default()) else {
             return Ok(());

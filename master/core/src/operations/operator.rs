@@ -17,8 +17,9 @@ use crate::master::Master;
 use crate::validation;
 
 impl Master {
-    /// Handles RESERVE_RESOURCES and related calls. As in Mesos, offers are rescinded one by one until enough resources
-    /// are free, but only offers that the caller [may rescind](may_rescind). Replies once the operation is committed.
+    /// Handles RESERVE_RESOURCES and related calls, and replies once the operation is committed. As in Mesos, offers
+    /// are rescinded one by one until enough resources are free. Offers are kept unless the caller [may
+    /// rescind](may_rescind) them.
     pub(crate) fn operator_operation(
         &mut self,
         now: Now,
@@ -120,7 +121,7 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the agent's offers to `rescindable` roles that hold resources for the conversions. Fails if rescinding
+    /// Returns the agent's offers to `rescindable` roles that hold resources which `steps` consume. Fails if rescinding
     /// all these offers would not free enough, so that a refused call rescinds nothing.
     fn offers_to_rescind(
         &self,
@@ -156,7 +157,7 @@ impl Master {
     }
 }
 
-/// Explains a conversion that fails even without offers.
+/// Returns the error message for an operation that would fail even if all offers of the agent were rescinded.
 fn in_use(error: &ConversionError) -> String {
     format!(
         "{error}; an operator's call cannot change resources that are in use by tasks or \

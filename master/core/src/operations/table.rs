@@ -24,8 +24,7 @@ pub(crate) struct Operations {
     begun: u64,
 }
 
-/// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes this list,
-/// apart from `backlog`.
+/// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes the private fields.
 #[derive(Debug, Default)]
 pub(crate) struct OperationsOfAgent {
     /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an

@@ -51,7 +51,8 @@ impl Quotas {
         kept.chain(changed.iter().filter(|quota| !is_no_quota(quota))).collect()
     }
 
-    /// Checks the size of the table after an update. A table that is already too large may change, but not grow.
+    /// Checks that all quotas together stay within their size limits after an update. A size that already exceeds its
+    /// limit is accepted as long as it does not grow.
     fn check_room(&self, changed: &[QuotaConfig]) -> Result<(), String> {
         let (before, after) = (sizes(&self.after(&[])), sizes(&self.after(changed)));
         let limits = [

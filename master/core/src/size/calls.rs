@@ -15,8 +15,8 @@ const RECONCILED_MAX: usize = 100_000;
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Maximum length of a list of roles to revive or suppress. It exceeds a framework's number of roles, because a list may
-/// repeat a role.
+/// Maximum length of a list of roles to revive or suppress. It is higher than the limit on a framework's roles, because
+/// a list may repeat a role.
 pub(crate) const LISTED_ROLES_MAX: usize = 10_000;
 
 /// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a

@@ -25,8 +25,9 @@ const ROLE_RESOURCES_BYTES_MAX: usize = AGENT_RESOURCES_BYTES_MAX / 4;
 /// Maximum length of the name of a scalar resource of an agent or a quota. The allocator compares these names often.
 pub(crate) const RESOURCE_NAME_BYTES_MAX: usize = 255;
 
-/// Maximum number of ranges, mostly of ports, that may be left of the offered resources after a launch, and that an
-/// agent's resources may have after an operation. Taking ports from the middle of a range splits that range in two.
+/// Maximum number of ranges, mostly of ports. It applies to the offered resources that remain after a launch, and to an
+/// agent's resources after an operation. The number can grow, because taking ports from the middle of a range splits
+/// it.
 pub(crate) const RANGES_MAX: usize = 2500;
 
 /// A function that returns the size of a resource.

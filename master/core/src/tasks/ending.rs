@@ -13,9 +13,9 @@ use prost::Message;
 use crate::master::Master;
 use crate::tasks::{reported_resources, reported_role};
 
-/// Limits the resources that the master tracks for still-running tasks of removed frameworks on a registering agent.
-/// The value is the maximum number of (framework, top-level role) pairs. The limit is needed because these records are
-/// not charged to any principal's memory budget.
+/// Maximum number of (removed framework, top-level role) pairs for which the master tracks the resources still in use
+/// on a registering agent. Further pairs are ignored. The limit is needed because these records are not charged to any
+/// principal's memory budget.
 const HOLDERS_MAX: usize = 100;
 
 impl Master {

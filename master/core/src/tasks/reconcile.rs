@@ -91,8 +91,8 @@ impl Master {
         {
             status.unreachable_time = Some(time_info(since));
         }
-        // Wait until the task's removal is committed. Otherwise the next leader could report a different terminal
-        // state.
+        // The task may be unknown because it was just removed, so wait until all log entries are committed. Otherwise
+        // the next leader could still have the task and report a different terminal state.
         let after = self.output.last_position();
         self.send_status(id, status, after);
     }

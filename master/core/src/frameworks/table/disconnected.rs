@@ -40,8 +40,8 @@ impl Disconnected {
 }
 
 impl Frameworks {
-    /// Returns the disconnected frameworks of a principal in order of disconnection, or nothing if the principal is
-    /// within `DISCONNECTED_MAX`.
+    /// If the principal has more than `DISCONNECTED_MAX` disconnected frameworks, returns all of them in order of
+    /// disconnection. Otherwise returns nothing.
     pub(crate) fn surplus_disconnected(
         &self,
         principal: &Option<String>,

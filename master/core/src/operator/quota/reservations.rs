@@ -1,8 +1,8 @@
 //! Quota limits and guarantees for reservations through the operator API.
 //!
-//! A framework reserves from offers, which stay within the limit and leave enough free for the guarantees of other
-//! roles. An operator call needs no offer, so it needs its own check. A quota does not bind a caller that may update
-//! it, because that caller could change the quota anyway.
+//! A framework can reserve only offered resources, and offers already respect quota limits and other roles' guarantees.
+//! An operator call needs no offer, so it needs its own check. A quota is not enforced for a caller that has permission
+//! to update it, because that caller could change the quota anyway.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +32,8 @@ impl<'a> ConsumptionChange<'a> {
 }
 
 impl Master {
-    /// Checks that an operator's operation respects the quotas. Offers to `rescindable` roles do not count: call
-    /// [`Self::rescind_for_reservation`] after applying the operation.
+    /// Checks that an operator's operation respects the quotas. Treats offers to `rescindable` roles as already
+    /// rescinded, so call [`Self::rescind_for_reservation`] after applying the operation.
     pub(crate) fn check_quotas(
         &self,
         principal: Option<&str>,
@@ -154,7 +154,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that enough stays free for the guarantees. As with offers, a role may always take its own guarantee.
+    /// Checks that the change leaves enough free resources for all quota guarantees. As with offers, a role may always
+    /// reserve up to its own guarantee.
     fn check_guarantees(
         &self,
         principal: Option<&str>,
@@ -231,7 +232,7 @@ impl Master {
         (!self.acls.allow(principal, Action::UpdateQuotas, Some(role))).then(|| of(quota))
     }
 
-    /// Returns the offers to the selected roles, with the amounts that each adds to the consumption.
+    /// Returns the offers to the `selected` roles, each with the amounts that it adds to its role's quota consumption.
     fn offers_to(&self, selected: &dyn Fn(&str) -> bool) -> Vec<(OfferId, Quantities)> {
         self.offers
             .iter()

@@ -59,7 +59,8 @@ pub(crate) struct Task {
     pub(super) acknowledged: Option<Uuid16>,
     /// True while the task's resources count as allocated, normally until the agent reports a terminal state.
     pub(crate) holds_resources: bool,
-    /// `Some` if a kill was requested, with its kill policy, if any. The kill is resent when the agent reregisters.
+    /// `Some` if a kill was requested. The inner `Option` is the request's kill policy. The kill is resent when the
+    /// agent reregisters.
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,

@@ -140,7 +140,7 @@ fn limits_memory_of_pending_operations_per_principal() {
     assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("bytes of")), "{refused}");
     let pending = rig.sent();
 
-    // The framework shares the operator's limit, because neither has a principal.
+    // The framework and the operator both lack a principal, so they share one limit on pending operations.
     rig.next_offer();
     rig.accept(vec![reserve("cpus:1")]);
     assert!(rig.sent().is_empty(), "an operation without an id is refused too");
