@@ -51,8 +51,8 @@ impl Detector {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader. Never
-    /// returns `doubted`, a master that has told this client that it is not the leader. Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader. Ignores
+    /// `doubted`, a master that has already answered "not the leader" to this client. Cancel-safe.
     pub(crate) async fn moved(
         &self,
         known: Option<&Address>,

@@ -153,8 +153,9 @@ impl Task {
         self
     }
 
-    /// Requests a particular scalar resource in addition to the amounts above: a [reserved](crate::resource::reserved)
-    /// resource or a [persistent volume](crate::resource::volume). The task fits only offers that contain it.
+    /// Requests a specific scalar resource in addition to the task's `Demand`: a [reserved](crate::resource::reserved)
+    /// resource or a [persistent volume](crate::resource::volume). The task fits only offers that contain that
+    /// resource.
     pub fn resource(mut self, resource: v1::Resource) -> Self {
         self.resources.push(resource);
         self

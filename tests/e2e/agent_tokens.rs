@@ -28,8 +28,8 @@ use crate::http::{JSON, request_to};
 /// Basic authentication (RFC 7617) for `agent:a1`.
 const AGENT: &str = "Basic YWdlbnQ6YTE=";
 
-/// An attacker with the credential of one agent. It registers with the master, pretends to run tasks, and keeps what
-/// callers send as `Authorization`.
+/// A fake agent, run by an attacker who has one agent's credential. It registers with the master, pretends to run
+/// tasks, and records the `Authorization` header of each request that it receives.
 #[derive(Clone, Default)]
 struct Spy {
     seen: Arc<Mutex<Vec<String>>>,

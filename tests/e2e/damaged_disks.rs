@@ -90,8 +90,8 @@ fn may_not_write(cluster: &mut Cluster) {
     cluster.start_agent().expect("the agent should start");
 }
 
-/// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damage, so it cannot be
-/// mistaken for an incomplete last write.
+/// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damaged bytes, so the agent
+/// cannot mistake the damage for an incomplete last write.
 async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let syncs = |cluster: &Cluster| {
         let snapshot = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;

@@ -152,7 +152,7 @@ async fn unmounted_disk_stops_agent_but_not_tasks() {
     fails(gone, Some(back), "was removed, replaced or unmounted while this process").await;
 }
 
-/// After an error, ext4 stays read-only for as long as it is in use, so the agent cannot recover its tasks.
+/// This test has no repair step, because after an error ext4 stays read-only for as long as the file system is in use.
 #[tokio::test]
 async fn read_only_disk_stops_agent_but_not_tasks() {
     let abort = |disk: &Disk| disk.abort().expect("the disk should become read-only");

@@ -53,7 +53,7 @@ async fn clients_find_new_leader_from_master_list() {
     lists(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let operator = Master::connect(&list).await.expect("connect should succeed");
     for round in 0..3 {
-        // Connect to the leader that is about to be killed.
+        // Make a call, so that the client is connected to the current leader when that leader is killed.
         operator.agents().await.expect("the leader should list the agents");
         let leader = masters.leader().expect("a master should be leader");
         masters.end(leader, Signal::SIGKILL).expect("the master should exit");
@@ -69,7 +69,8 @@ async fn clients_find_new_leader_from_master_list() {
         masters.start(leader, &founder(&list)).expect("the master should restart");
     }
     assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
-    // A follower's address is enough, because it redirects to the leader. The list may also be in a file.
+    // `--master` also works with only a follower's address, because the follower redirects to the leader, and with a
+    // file that lists the masters.
     let leader = masters.leader().expect("a master should be leader");
     let other = masters.address((leader + 1) % 3).to_owned();
     lists(&cluster, &["--master", &other, "ps"], "sleeper");

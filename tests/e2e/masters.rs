@@ -61,7 +61,7 @@ fn three_masters_survive_leader_loss_and_redirect_to_leader() {
 fn five_masters_survive_two_simultaneous_failures() {
     let mut masters = Masters::found(5).expect("the masters should form a cluster");
     let leader = masters.leader().expect("a master should be leader");
-    // Kill both masters before either failure can be detected.
+    // Kill a follower and the leader together, before the other masters can detect either failure.
     masters.signal((leader + 1) % 5, Signal::SIGKILL).expect("the signal should be sent");
     masters.end(leader, Signal::SIGKILL).expect("the master should exit");
     let next = masters.leader().expect("three of five masters should elect a leader");

@@ -68,7 +68,7 @@ fn weights_and_quotas_survive_master_restart() {
     let (code, message) = call(&cluster, &nested);
     assert_eq!((code, message.contains("nested")), (400, true), "{message}");
 
-    // Kill the master right after the response.
+    // Kill the master right after its responses, to check that it had already persisted the accepted changes.
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
     assert_eq!(

@@ -48,7 +48,7 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
-    // The connection stays open, so only missed pings reveal the failure.
+    // Pause the agent. Its connection stays open, so the master can detect the failure only by missed pings.
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
     let status = aware.until_state("aware", TaskState::TaskUnreachable).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);

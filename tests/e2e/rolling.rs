@@ -1,7 +1,7 @@
 //! A rolling upgrade of the masters while tasks run.
 //!
-//! This build, limited to format 1, stands in for the older release. Before a release, set
-//! `MEZZO_PREVIOUS=/path/to/mezzo` to test against the real previous binary.
+//! This build, limited to version 1 of the registry's storage format, stands in for the older release. Before a
+//! release, set `MEZZO_PREVIOUS=/path/to/mezzo` to test against the real previous binary.
 
 use std::path::PathBuf;
 

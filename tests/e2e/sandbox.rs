@@ -94,7 +94,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let expected: Vec<u8> =
         (1..=1_200_000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
     let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox should exist");
-    // On a slow disk, rotation may still be creating and renaming files while they are read.
+    // Poll until the files are complete. On a slow disk, log rotation may still be creating and renaming them.
     let complete = |_: &Cluster| {
         let piece = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
         let mut kept = Vec::from_iter((1..).map_while(|number| piece(number).ok()));

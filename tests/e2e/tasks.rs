@@ -179,7 +179,7 @@ async fn time_limit_fails_task() {
 async fn memory_limit_kills_task_and_is_reported() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // `tail` buffers all bytes that it may have to print.
+    // Exceed the memory limit: `tail -c` must keep the last 900 MB of its input in memory.
     const HOG: &str = "head -c 1000000000 /dev/zero | tail -c 900000000 >/dev/null";
     let status = probe.run(task("hog").mem(40.0).shell(HOG)).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
@@ -194,7 +194,7 @@ async fn memory_limit_kills_task_and_is_reported() {
     assert_eq!(status.termination.and_then(|t| t.oom), Some(true));
 }
 
-/// The cgroup quota is a hard limit: a given CPU time takes a minimum wall time, however idle the machine is.
+/// The cgroup's CPU quota is a hard limit, so the task is throttled even on an idle machine.
 #[tokio::test]
 async fn cpu_limit_throttles_task() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

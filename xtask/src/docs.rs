@@ -38,7 +38,7 @@ pub struct Options {
 /// Builds the binaries if necessary, and then the site.
 ///
 /// # Errors
-/// When the binaries do not compile, and as [`build`].
+/// When the binaries do not compile, or [`build`] fails.
 pub fn run(options: &Options) -> Result<()> {
     if let Some(binaries) = &options.binaries {
         return build(&std::path::absolute(binaries)?);

@@ -1,8 +1,8 @@
 //! The environment that `cargo` and `cargo xtask` build with.
 //!
-//! A build script runs again when a variable that it reads has changed, and RocksDB's takes ten minutes. So both commands
-//! must see the same variables: those that never change are in `.cargo/config.toml`, and those that depend on the machine
-//! are in [`FILE`], which that file includes.
+//! A build script runs again when a variable that it reads has changed, and RocksDB's script takes ten minutes. So both
+//! commands must see the same variables. Constant variables are in `.cargo/config.toml`. Variables that depend on the
+//! machine are in [`FILE`], which `.cargo/config.toml` includes.
 
 use std::path::{Path, PathBuf};
 

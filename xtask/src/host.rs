@@ -210,7 +210,7 @@ const MACHINE: &[Need] = &[
     },
 ];
 
-/// Packages to install if no compiler has its library sources.
+/// Packages to install if no installed rustc has the standard library's sources.
 const RUSTC_WITH_SOURCES: &[Need] = &[
     Need {
         package: "rustc-web",
@@ -234,7 +234,7 @@ const LLVM: &[Need] = &[Need {
 const PYTHON_HEADER: &str =
     "import os, sysconfig; open(os.path.join(sysconfig.get_paths()['include'], 'Python.h'))";
 
-/// Installs what building needs, and chooses the environment of all builds.
+/// Installs the packages that a build needs, and writes the environment variables that all builds use.
 ///
 /// # Errors
 /// When a missing package cannot be installed. The error shows the command to run by hand.
@@ -394,7 +394,7 @@ pub fn find_or_unpack(program: &str, package: &str) -> Result<PathBuf> {
     if !path.exists() {
         std::fs::create_dir_all(&directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
-        // apt's sandbox user cannot write below `target`.
+        // Keep apt from switching to its unprivileged user `_apt`, which cannot write below `target`.
         let script = format!(
             "apt-get --quiet -o APT::Sandbox::User=root download {package} && dpkg-deb --extract {package}_*.deb ."
         );

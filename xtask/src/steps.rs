@@ -27,7 +27,8 @@ impl Steps {
     /// Prints the summary.
     ///
     /// # Errors
-    /// When a step failed. The error names all that did, with their reasons, because a log is read from its end.
+    /// When a step failed. The error repeats each failed step and its reason, so that they appear at the end of the
+    /// log.
     pub fn finish(self) -> Result<()> {
         println!("\n== summary");
         for (name, took, outcome) in &self.done {

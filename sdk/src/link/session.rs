@@ -75,7 +75,8 @@ impl<A: Api> Session<A> {
         session
     }
 
-    /// Queues a call without a reply channel. The caller must bound the number of such calls.
+    /// Queues a call that the SDK generates itself, and whose response no caller awaits. This queue has no limit, so
+    /// the caller must not add calls without bound.
     pub(crate) fn enqueue(&mut self, name: &'static str, call: A::Call) {
         self.backlog.push_back((name, call));
     }

@@ -29,7 +29,7 @@ pub struct Events {
     ended: Option<Ended>,
 }
 
-/// The schedule of periodic implicit reconciliation.
+/// The schedule of implicit reconciliation, a periodic request for the state of all the framework's tasks.
 #[derive(Debug)]
 struct Implicit {
     every: Duration,

@@ -114,7 +114,7 @@ async fn disconnects_slow_event_reader_with_reason() {
         let at =
             lowercase.find("mesos-stream-id: ").expect("the response should have a stream id") + 17;
         let name = said[at..].split('\r').next().expect("the field should have a value").to_owned();
-        // Each unknown task causes one event.
+        // Reconcile many unknown tasks. The master answers with one event per task.
         let tasks: Vec<String> = (0..4000)
             .map(|n| format!(r#"{{"task_id":{{"value":"{n}-{}"}}}}"#, "x".repeat(100)))
             .collect();

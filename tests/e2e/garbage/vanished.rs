@@ -77,7 +77,7 @@ fn vanished_clients_time_out_and_can_reconnect() {
 
         let (master, agent) = (cluster.address(), cluster.agent_address());
         let (stream, id) = wire.far.run(|| subscribe(master, None));
-        // One connection is in the middle of a response; the other is idle between requests.
+        // Open two connections to the agent: one in the middle of a download, the other idle between requests.
         let sandbox = cluster.sandboxes().into_iter().find(|run| run.join("large").exists());
         let path = sandbox.expect("the task should have a sandbox").join("large");
         let download = format!(

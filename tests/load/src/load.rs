@@ -119,10 +119,10 @@ impl Load {
         self.verdict.settled()
     }
 
-    /// Checks the updates that the framework received against the witness file.
+    /// Checks the updates that the framework received against the witness file, in which each task records its start.
     ///
     /// # Errors
-    /// Fails if a guarantee was violated. If `over` is set, all tasks must also have ended.
+    /// Fails if a guarantee was violated. If `over` is set, also fails if a task has not ended.
     pub fn judge(&mut self, over: bool) -> Result<()> {
         let before = self.witness();
         self.read()?;

@@ -168,10 +168,9 @@ impl History {
             {
                 continue;
             }
-            // `told` is a terminal state that the framework learned by reconciliation. A later update with a different
-            // state contradicts `told`, with one exception: the reconciliation answer may have overtaken older,
-            // non-terminal updates from the agent. That exception does not apply if `settles(told)` is true, which
-            // means that no further updates are expected.
+            // `told` is a reconciliation answer with a terminal state. A later update with a different state
+            // contradicts that answer, unless it is a non-terminal update from the agent, which the answer may have
+            // overtaken. If `settles(told)` is true, no further updates are expected, so even that is a contradiction.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())

@@ -104,7 +104,8 @@ impl mezzo_tests_load::Arena for Arena {
 }
 
 impl Arena {
-    /// Starts and ends one outage. Checks that the cluster serves afterwards, and during the outage if it should.
+    /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the cluster should tolerate
+    /// this kind of outage, also checks that it serves requests during the outage.
     pub fn take(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, lasts_ms, follower } = *step;
         // The two sleeps in this function are deliberate: they set the outage's random start time and its length.

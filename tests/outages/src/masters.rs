@@ -20,7 +20,7 @@ pub const MASTERS: usize = 3;
 const PORT: u16 = 5050;
 /// Disk size in MiB: several times what the log and the registry need in this test.
 const DISK: u64 = 128;
-/// Timeout for a request from the master's own host. A master that takes longer is busy.
+/// Timeout for a request to a master, sent from that master's own host. A master that takes longer counts as busy.
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// The master processes. On drop, they are killed and their disks removed.

@@ -162,7 +162,7 @@ impl World {
     /// Simulates power loss: all processes end, and unflushed writes may be lost.
     pub(crate) fn lose_power(&mut self, number: usize) {
         self.note(format_args!("host {number} loses power"));
-        // Connections are not closed, so the peer has to detect the failure.
+        // A machine that loses power does not close its connections, so the master has to detect the failure itself.
         for conn in self.network.of_near(Near::Agent(number)) {
             self.break_silently(conn);
         }
@@ -255,7 +255,7 @@ impl World {
         self.settle_agent(number, process);
     }
 
-    /// Handles the completed sync of a batch.
+    /// Handles the completion of a disk sync, which makes the agent's store writes up to `batch` durable.
     pub(crate) fn agent_synced(
         &mut self,
         number: usize,

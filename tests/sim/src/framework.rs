@@ -95,7 +95,7 @@ pub(crate) struct Framework {
     pub(crate) asked: BTreeSet<String>,
     /// The framework cannot reach the master before this time.
     pub(crate) cut_until: u64,
-    /// All calls share one connection and arrive in order.
+    /// True if the framework sends all calls on one connection, so that they arrive in order.
     ordered: bool,
     last_call: u64,
     latency_ns: u64,

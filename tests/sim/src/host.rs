@@ -59,7 +59,7 @@ pub(crate) struct Container {
     /// SIGTERM arrived before the command had started.
     pub(crate) early_term: bool,
     pub(crate) limited: bool,
-    /// The processes and cgroups are gone, but the exit file remains.
+    /// True if the container's processes and cgroups are gone. The file with its exit status remains.
     pub(crate) destroyed: bool,
 }
 

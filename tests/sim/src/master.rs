@@ -19,7 +19,7 @@ use crate::outbox::{Destination, Outbox};
 use crate::rng::Rng;
 use crate::world::{EPOCH_NS, SimEvent, World};
 
-/// An outgoing message of the core.
+/// An outgoing message of the master's state machine.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Event(Box<Event>),

@@ -141,7 +141,8 @@ pub(crate) enum SimEvent {
     Fault,
 }
 
-/// The complete state of a simulated cluster of masters, agents and frameworks, with a model of the log (tier 1).
+/// The complete state of a simulated cluster of masters, agents and frameworks. A simple model replaces the replicated
+/// log (tier 1 of the simulation).
 pub struct World {
     pub(crate) now_ns: u64,
     pub(crate) queue: Queue<SimEvent>,

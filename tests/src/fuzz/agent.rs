@@ -138,7 +138,7 @@ fn settle(core: &mut Core) -> Vec<ContainerId> {
     drain(core)
 }
 
-/// Drains the effects and returns the containers to launch.
+/// Takes all pending effects from the agent's state machine, and returns the containers that it asks to launch.
 fn drain(core: &mut Core) -> Vec<ContainerId> {
     let mut launched = Vec::new();
     while let Some(effect) = core.poll_effect() {

@@ -44,8 +44,8 @@ pub(super) fn protobuf(data: &[u8]) {
         }
         let raw = raw::task_infos(&Bytes::copy_from_slice(data))
             .expect("the tasks of a valid call should be extractable");
-        // Compare only if both methods found the same number of tasks. Protobuf decoding merges repeated occurrences of
-        // a singular field, while `raw::task_infos` sees each occurrence separately.
+        // Compare only if `raw::task_infos` found as many tasks as the full decoding did. The counts can differ:
+        // decoding merges repeated occurrences of a singular field, while `raw::task_infos` sees each occurrence.
         if raw.len() == tasks.len() {
             for (raw, task) in raw.iter().zip(tasks) {
                 let raw = <mezzo_proto::v1::TaskInfo as prost::Message>::decode(raw.clone());

@@ -140,7 +140,7 @@ impl Metric {
     }
 
     fn declares_key(&self, key: &str) -> bool {
-        // The statistics of a timer are below its name, as in `…_ms/p99`.
+        // The key of a timer's statistic is the timer's name plus a suffix, as in `…_ms/p99`. Remove that suffix.
         let name = match key.rsplit_once('/') {
             Some((timer, _)) if self.kind == "histogram" && timer.ends_with("_ms") => timer,
             _ => key,
@@ -185,7 +185,8 @@ mod tests {
     const TIMER: &str =
         "# TYPE mezzo_m_sync_seconds histogram\nmezzo_m_sync_seconds_bucket{le=\"1\"} 0\n";
 
-    /// Checks a scrape that has the timer, `families` and `snapshot`.
+    /// Checks a scrape against `CATALOG`. The scrape has the catalog's timer, plus `families` in `/metrics` and
+    /// `snapshot` in `/metrics/snapshot`.
     fn check(families: &str, snapshot: &str) -> Result<()> {
         let prometheus = format!("{TIMER}{families}");
         let snapshot = format!("{{\"m/sync_ms/count\":0}}{snapshot}");

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Commands that run only once, because they change the cluster. All other commands are retried until their output
 /// matches the page.
 const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
-/// Runs after the commands of the page, so that the cluster also exports the metrics of a quota.
+/// An extra command that runs after the tutorial's commands, so that the cluster also exports the quota metrics.
 const SET_QUOTA: Step<'static> =
     Step { command: "mezzo quota set eng --guarantee cpus:0.1 --limit cpus:1", expected: "" };
 

@@ -27,11 +27,11 @@ pub struct Toolchain {
 }
 
 impl Toolchain {
-    /// Looks for a compiler with library sources in `EBPF_RUSTC`, rustup and `/usr/bin`, in this order, and otherwise
-    /// installs Debian's. Builds the linker if it is missing.
+    /// Finds a compiler that has the standard library's sources. Tries `EBPF_RUSTC`, rustup and `/usr/bin` in this
+    /// order, and otherwise installs Debian's compiler. Builds `bpf-linker` if it is missing.
     ///
     /// # Errors
-    /// When something is missing and cannot be installed.
+    /// When a tool is missing and cannot be installed.
     pub fn prepare() -> Result<Self> {
         if find().is_none() {
             host::prepare_rustc_with_sources()?;
@@ -103,7 +103,7 @@ impl Toolchain {
             output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
         };
         let library = Path::new(run(&["--print", "sysroot"])?.trim()).join("lib/rustlib/src/rust");
-        // build-std needs this file.
+        // Cargo's `build-std`, which compiles `core` for the eBPF target, needs this file.
         if !library.join("library/Cargo.lock").exists() {
             return None;
         }

@@ -81,7 +81,7 @@ mod tests {
         archive.add("a", PROGRAM, b"12345");
         let bytes = archive.finish();
         assert_eq!(&bytes[..14], b"07070100000001");
-        // 110 bytes of header and 2 of name, then the content.
+        // The content starts after the 110-byte header and the two-byte name.
         assert_eq!(&bytes[112..120], b"12345\0\0\0");
         assert_eq!(&bytes[120..126], b"070701");
         assert!(bytes.len().is_multiple_of(4));

@@ -68,7 +68,7 @@ fn unpack(root: &Path) -> Result<()> {
              repositories")
     })?;
     let mut download = Command::new("apt-get");
-    // apt's sandbox user cannot write below `target`.
+    // Keep apt from switching to its unprivileged user `_apt`, which cannot write below `target`.
     download.args(["--quiet", "-o", "APT::Sandbox::User=root", "download", package]);
     cargo::run({
         download.current_dir(root);

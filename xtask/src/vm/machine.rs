@@ -46,8 +46,8 @@ impl Machine {
     /// stdout and returns its exit code.
     ///
     /// # Errors
-    /// When the machine does not start, ends without a code (the error has the end of its console), or takes longer
-    /// than `limit`.
+    /// When the machine does not start, takes longer than `limit`, or stops without reporting an exit code. In the last
+    /// case, the error includes the last lines of the machine's console.
     pub fn run(&self, line: &str, limit: Duration) -> Result<u8> {
         let interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGHUP] {

@@ -44,8 +44,8 @@ impl Leader {
         .await
     }
 
-    /// Sends a call. If the master is unreachable or not the leader, the call was not executed. It
-    /// is then retried at the leader that the master names, or at the other masters in turn.
+    /// Sends a call. If the master is unreachable or not the leader, retries the call at the leader that the master
+    /// names, or at the other masters in turn. The retry is safe, because the call was not executed.
     pub async fn ask_over<T, A: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(AuthChannel) -> A,

@@ -25,7 +25,8 @@ impl Framework {
             let Some(mut operation) = self.operation(left) else { continue };
             self.next_operation += 1;
             let Some(made) = applied(left, &operation) else { continue };
-            // A resized volume can only be used in a later ACCEPT.
+            // A resized volume can only be used in a later ACCEPT, so after a resize hide the volumes from the
+            // remaining operations.
             let resizes = operation.grow_volume.is_some() || operation.shrink_volume.is_some();
             *left = if resizes { without_volumes(&made) } else { made };
             if self.rng.chance(60) {

@@ -54,10 +54,10 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // The agent's total need not contain `out` (offered plus allocated resources) with the exact reservations. A
-        // task may have been launched on the result of an operation, such as RESERVE, that then failed. The task's
-        // resources count as allocated until the agent rejects the task, although the total never had them in that
-        // form. So it is enough if the amounts fit and the total contains the offered resources.
+        // `out` is the offered plus the allocated resources. Its reservations need not match the agent's total. For
+        // example, a task may have been launched on the result of a RESERVE that then failed. Until the agent rejects
+        // that task, `out` has a reservation that the total never had. So it is enough if the amounts fit and the total
+        // contains the offered resources.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());

@@ -54,9 +54,9 @@ impl Invariant for OneLeader {
             }
             Fact::Ordered { agent, term, message: ToAgent::Registered(_), .. } => {
                 let told = self.told.get(agent).copied().unwrap_or_default();
-                // A master must not admit an agent that reported a term higher than the master's own (`told`). Skip the
-                // check if that report is outdated, because the agent has since registered with a master of an even
-                // higher term (`seen`).
+                // A master must not admit an agent whose reported term (`told`) is higher than the master's own term.
+                // Skip the check if that report is outdated, because the agent has since registered with a master of an
+                // even higher term (`seen`).
                 let seen = self.seen.get(agent).copied().unwrap_or_default();
                 if told > *term && seen <= told {
                     return Err(format!(

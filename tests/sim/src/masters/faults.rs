@@ -18,7 +18,7 @@ enum Kind {
     /// All machines lose power at the same time.
     AllLosePower,
     DiskFails,
-    /// The disk is full. Writes, and with them the log's thread, block until there is space again.
+    /// The disk is full. Writes block until there is space again, which stalls the replicated log's thread.
     DiskFull,
     /// The master is blocked for a while, as if its disk or machine were busy.
     Stalls,

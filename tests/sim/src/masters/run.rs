@@ -93,7 +93,7 @@ impl World {
         self.note(format_args!("fault injection has ended"));
     }
 
-    /// Checks that there is one leader and that all members of its group have its state.
+    /// Checks that there is one leader, and that all members of its group have the same state as the leader.
     ///
     /// # Errors
     /// Describes the first difference.

@@ -51,7 +51,7 @@ impl Watch {
         self.check(AnswersAreTrue::NAME, answered);
     }
 
-    /// Checks that `member` has persisted in `store` everything that this raft message promises.
+    /// Checks that `member` has persisted in `store` the state that this outgoing raft message reports, such as a vote.
     pub(crate) fn sends(&mut self, member: u64, store: &Store, message: &[u8]) {
         let kept = check_promises(store, message);
         self.check("written-before-sent", kept.map_err(|detail| format!("{member}: {detail}")));

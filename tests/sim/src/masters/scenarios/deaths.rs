@@ -31,7 +31,8 @@ fn directory(world: &World, id: u64) -> &Path {
     }
 }
 
-/// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its log.
+/// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its write-ahead
+/// log.
 fn after_death(directory: &Path, lost: u64) -> Disk {
     let copy = TempDir::new_in("/dev/shm")
         .or_else(|_| TempDir::new())

@@ -18,7 +18,7 @@ use crate::registry::store::RegistryStore;
 use crate::rng::Rng;
 use crate::world::MS;
 
-/// Time for which clients send requests while a scenario settles.
+/// Time for which clients keep sending requests after a scenario's faults have ended.
 const CLIENTS_WORK_NS: u64 = 300 * MS;
 
 /// Timeout for each wait in a scenario, in virtual time.

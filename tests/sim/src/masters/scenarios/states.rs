@@ -5,7 +5,7 @@ use mezzo_replicated_log::{GroupId, LogError, LogEvent, StateError};
 
 use super::*;
 
-/// Creates a snapshot of `from` for the third member and passes each frame to `take`.
+/// Creates the snapshot that member `from` would send to member 3, and passes each chunk (frame) to `take`.
 fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), StateError>) {
     let recipient = Recipient { to: 3, from, term: world.status(from).term };
     let families = world.members[&from]
