@@ -29,8 +29,9 @@ use std::sync::{Arc, Weak};
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
 use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerRequest;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::{self, JoinError};
+use tokio_util::sync::CancellationToken;
 
 use crate::framework_permits::FrameworkPermits;
 use crate::shared::Shared;
@@ -101,13 +102,13 @@ impl From<JoinError> for LaunchError {
 #[derive(Debug, Default)]
 pub(crate) struct Cancellation {
     flag: Arc<AtomicBool>,
-    notify: Notify,
+    token: CancellationToken,
 }
 
 impl Cancellation {
     pub(crate) fn cancel(&self) {
         self.flag.store(true, Ordering::Relaxed);
-        self.notify.notify_one();
+        self.token.cancel();
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
@@ -118,7 +119,7 @@ impl Cancellation {
     async fn guard<T>(&self, future: impl Future<Output = T>) -> Result<T, LaunchError> {
         tokio::select! {
             biased;
-            () = self.notify.notified() => Err(LaunchError::cancelled()),
+            () = self.token.cancelled() => Err(LaunchError::cancelled()),
             output = future => Ok(output),
         }
     }

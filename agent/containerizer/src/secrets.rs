@@ -12,6 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::secret::Type;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
 /// Maximum size of one secret in bytes.
 const MAX_BYTES: u64 = 128 << 10;
@@ -51,6 +52,8 @@ pub enum SecretError {
     Large { name: String },
     #[error("the secret's value has {bytes} bytes; the limit is {MAX_BYTES} bytes")]
     LargeValue { bytes: usize },
+    #[error("the launch was cancelled")]
+    Cancelled,
 }
 
 /// The place where the agent looks up the secrets that tasks refer to by name (`--secrets`).
@@ -93,18 +96,25 @@ impl Secrets {
     }
 
     /// Returns the secret's value. Blocks on a file or a plugin, so do not call it on a runtime worker thread.
+    /// Fails as soon as `cancellation` is cancelled, even while it waits for a plugin.
     pub(crate) fn resolve(
         &self,
         secret: &v1::Secret,
         recipient: Recipient<'_>,
+        cancellation: &CancellationToken,
     ) -> Result<Vec<u8>, SecretError> {
+        if cancellation.is_cancelled() {
+            return Err(SecretError::Cancelled);
+        }
         match (secret.r#type(), &secret.value, &secret.reference) {
             (Type::Value, Some(value), _) if value.data.len() as u64 > MAX_BYTES => {
                 Err(SecretError::LargeValue { bytes: value.data.len() })
             }
             (Type::Value, Some(value), _) => Ok(value.data.to_vec()),
             (Type::Value, None, _) => Err(SecretError::Withheld),
-            (Type::Reference, _, Some(reference)) => self.look_up(reference, recipient),
+            (Type::Reference, _, Some(reference)) => {
+                self.look_up(reference, recipient, cancellation)
+            }
             _ => Err(SecretError::Nothing),
         }
     }
@@ -113,6 +123,7 @@ impl Secrets {
         &self,
         reference: &v1::secret::Reference,
         recipient: Recipient<'_>,
+        cancellation: &CancellationToken,
     ) -> Result<Vec<u8>, SecretError> {
         let role = recipient.role;
         let name = match &reference.key {
@@ -124,7 +135,9 @@ impl Secrets {
             Secrets::Directory(directory) => read(directory, &name, role).map_err(|source| {
                 SecretError::Read { name: name.clone(), role: role.to_owned(), source }
             }),
-            Secrets::Resolver(resolver) => ask(resolver, reference, recipient)
+            Secrets::Resolver(resolver) => Handle::current()
+                .block_on(cancellation.run_until_cancelled(ask(resolver, reference, recipient)))
+                .ok_or(SecretError::Cancelled)?
                 .map_err(|source| SecretError::Resolver { name: name.clone(), source }),
         }?;
         match found.len() as u64 > MAX_BYTES {
@@ -144,7 +157,7 @@ fn read(directory: &Path, name: &str, role: &str) -> io::Result<Vec<u8>> {
     }
 }
 
-fn ask(
+async fn ask(
     resolver: &Resolver,
     reference: &v1::secret::Reference,
     recipient: Recipient<'_>,
@@ -157,7 +170,7 @@ fn ask(
         framework_id: framework.id.as_ref().map(|id| id.value.clone()).unwrap_or_default(),
         principal: framework.principal().to_owned(),
     };
-    Ok(Handle::current().block_on(resolver.resolve(request))?.to_vec())
+    Ok(resolver.resolve(request).await?.to_vec())
 }
 
 /// Reads a secret without leaving `directory`. The name comes from the framework and is untrusted.
@@ -202,9 +215,11 @@ mod tests {
         let secrets = Secrets::new(Some(&kept));
         let framework = v1::FrameworkInfo::default();
         let of = |role| Recipient { framework: &framework, role };
-        let get = |name, key| secrets.resolve(&named(name, key), of("web/front"));
+        let cancellation = CancellationToken::new();
+        let get = |name, key| secrets.resolve(&named(name, key), of("web/front"), &cancellation);
         assert_eq!(get("token", None).expect("its own"), b"w");
-        assert_eq!(secrets.resolve(&named("token", None), of("*")).expect("for all"), b"t");
+        let shared = secrets.resolve(&named("token", None), of("*"), &cancellation);
+        assert_eq!(shared.expect("for all"), b"t");
         assert_eq!(get("db", Some("password")).expect("there"), b"p");
         for (name, key) in [
             ("../../other", None),
@@ -219,11 +234,24 @@ mod tests {
         ] {
             get(name, key).expect_err(name);
         }
-        let error =
-            Secrets::default().resolve(&named("token", None), of("*")).expect_err("no store");
+        let error = Secrets::default()
+            .resolve(&named("token", None), of("*"), &cancellation)
+            .expect_err("no store");
         assert!(error.to_string().contains("'token' is referenced"), "{error}");
         let withheld = v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
-        assert!(matches!(secrets.resolve(&withheld, of("*")), Err(SecretError::Withheld)));
+        let result = secrets.resolve(&withheld, of("*"), &cancellation);
+        assert!(matches!(result, Err(SecretError::Withheld)));
+    }
+
+    #[test]
+    fn cancelled_launch_looks_up_no_secret() {
+        let framework = v1::FrameworkInfo::default();
+        let recipient = Recipient { framework: &framework, role: "*" };
+        let cancellation = CancellationToken::new();
+        cancellation.cancel();
+        let secrets = Secrets::Directory("/nonexistent".into());
+        let result = secrets.resolve(&named("token", None), recipient, &cancellation);
+        assert!(matches!(result, Err(SecretError::Cancelled)), "{result:?}");
     }
 
     #[test]
@@ -233,7 +261,9 @@ mod tests {
             v1::Secret { r#type: Some(Type::Value as i32), value: Some(value), reference: None };
         let framework = v1::FrameworkInfo::default();
         let recipient = Recipient { framework: &framework, role: "*" };
-        let error = Secrets::default().resolve(&secret, recipient).expect_err("too large");
+        let error = Secrets::default()
+            .resolve(&secret, recipient, &CancellationToken::new())
+            .expect_err("too large");
         assert_eq!(
             error.to_string(),
             "the secret's value has 131073 bytes; the limit is 131072 bytes"

@@ -10,6 +10,7 @@ use mezzo_agent_images::Image;
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::variable::Type;
 use nix::sys::resource::{Resource, getrlimit};
+use tokio_util::sync::CancellationToken;
 
 use super::user::User;
 use crate::ContainerizerConfig;
@@ -83,6 +84,7 @@ pub(super) fn environment(
     sandbox: &Path,
     config: &ContainerizerConfig,
     added: &[(String, String)],
+    cancellation: &CancellationToken,
 ) -> Result<Vec<(OsString, OsString)>, EnvironmentError> {
     let mut variables: BTreeMap<String, OsString> = BTreeMap::new();
     let mut set = |name: &str, value: OsString| variables.insert(name.to_owned(), value);
@@ -138,7 +140,7 @@ pub(super) fn environment(
     for variable in own.map(|own| own.variables.as_slice()).unwrap_or_default() {
         let value = match (variable.r#type(), &variable.secret) {
             (Type::Secret, Some(secret)) => {
-                let value = resolve(&variable.name, secret, spec, &config.secrets)?;
+                let value = resolve(&variable.name, secret, spec, &config.secrets, cancellation)?;
                 secret_bytes += SECRET_OVERHEAD_BYTES + value.len();
                 if secret_bytes > SECRET_BYTES_MAX {
                     return Err(EnvironmentError::LongSecrets { name: variable.name.clone() });
@@ -188,10 +190,11 @@ fn resolve(
     secret: &v1::Secret,
     spec: &ContainerSpec,
     all: &Secrets,
+    cancellation: &CancellationToken,
 ) -> Result<OsString, EnvironmentError> {
     let unresolved = |source| EnvironmentError::Unresolved { name: name.to_owned(), source };
     let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
-    let value = all.resolve(secret, recipient).map_err(unresolved)?;
+    let value = all.resolve(secret, recipient, cancellation).map_err(unresolved)?;
     check_name(name)?;
     match value.contains(&0) {
         true => Err(EnvironmentError::ZeroByte { name: name.to_owned() }),
@@ -284,7 +287,8 @@ mod tests {
             task_environment: operator.to_vec(),
             ..ContainerizerConfig::new("/work", "/run", "/launcher")
         };
-        let variables = environment(&spec, &user, sandbox, &config, &gpus)?;
+        let variables =
+            environment(&spec, &user, sandbox, &config, &gpus, &CancellationToken::new())?;
         Ok(variables.into_iter().map(|(name, value)| (text(name), text(value))).collect())
     }
 

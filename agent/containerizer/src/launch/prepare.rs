@@ -74,13 +74,14 @@ pub(super) fn prepare(
     // path that leads out of the sandbox.
     add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
+    let token = &cancellation.token;
     plan.process.secrets =
-        secret_files::place(spec, request, &config.secrets, &sandbox, visible_path, owner)
+        secret_files::place(spec, request, &config.secrets, &sandbox, visible_path, owner, token)
             .map_err(invalid_task)?;
 
     let added = image.into_iter().flat_map(image_variables);
     let added = added.chain(plan.environment.iter().chain(&request.overrides.environment).cloned());
-    let variables = environment(spec, &user, visible_path, config, &Vec::from_iter(added))
+    let variables = environment(spec, &user, visible_path, config, &Vec::from_iter(added), token)
         .map_err(invalid_task)?;
     plan.process.environment = variables
         .iter()

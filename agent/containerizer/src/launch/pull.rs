@@ -12,6 +12,7 @@ use mezzo_types::{ContainerRequest, ImageRequest};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::LaunchError;
 use crate::chain;
@@ -78,8 +79,12 @@ async fn credentials(
     let slots = &shared.launch_limits.fetches;
     let _turn = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
     let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));
+    // End the lookup when this future is dropped. Otherwise the lookup would occupy a thread without holding a slot.
+    let cancellation = CancellationToken::new();
+    let _cancel_on_drop = cancellation.clone().drop_guard();
     let resolve = move || {
-        secrets.resolve(&secret, Recipient { framework: &spec.framework, role: &spec.role() })
+        let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
+        secrets.resolve(&secret, recipient, &cancellation)
     };
     task::spawn_blocking(resolve).await?.map(Some).map_err(LaunchError::at(LaunchStage::Image))
 }

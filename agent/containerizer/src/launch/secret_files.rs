@@ -8,6 +8,7 @@ use mezzo_agent_launcher::SECRETS;
 use mezzo_types::{ContainerRequest, VolumeSource};
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, mkdirat};
+use tokio_util::sync::CancellationToken;
 
 use crate::sandbox::{Owner, Sandbox};
 use crate::secrets::{Recipient, SecretError, Secrets};
@@ -40,7 +41,7 @@ pub(super) enum SecretFileError {
 
 /// Resolves the container's secret volumes and returns their contents. For each volume with a relative path, creates a
 /// symbolic link in the sandbox to the secret's file. `visible_path` is the sandbox's path as the container sees it.
-/// Blocks briefly.
+/// Blocks until the secrets are resolved or the launch is cancelled.
 pub(super) fn place(
     spec: &ContainerSpec,
     request: &ContainerRequest,
@@ -48,14 +49,14 @@ pub(super) fn place(
     sandbox: &Sandbox,
     visible_path: &Path,
     owner: Owner,
+    cancellation: &CancellationToken,
 ) -> Result<Vec<Vec<u8>>, SecretFileError> {
-    let role = spec.role();
+    let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
     let mut contents = Vec::new();
     for volume in &request.volumes {
         let VolumeSource::Secret(secret) = &volume.source else { continue };
         let path = || volume.target.clone();
-        let content =
-            secrets.resolve(secret, Recipient { framework: &spec.framework, role: &role });
+        let content = secrets.resolve(secret, recipient, cancellation);
         let content = content.map_err(|source| SecretFileError::Secret { path: path(), source })?;
         // A secret with an absolute target is mounted there, and needs no link.
         if !volume.target.starts_with('/') {
