@@ -131,7 +131,12 @@ impl Core {
                 self.output.persist(changes);
                 self.report_postponed_check(now, &key);
             }
-            Acknowledged::Closed => self.forget_task(&key),
+            Acknowledged::Closed => {
+                // The acknowledgement may have overtaken a kill. The agent would answer that kill with TASK_DROPPED,
+                // and the master would apply the answer to a new task that reuses the id.
+                self.link.discard_deferred_kills(&key);
+                self.forget_task(&key);
+            }
         }
     }
 }

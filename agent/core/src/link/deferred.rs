@@ -7,17 +7,19 @@
 //! - it is a launch that uses the reservations or volumes of a role for which an operation waits;
 //! - it is a launch that needs resources that a waiting operation releases (see [`Headroom`]).
 //!
-//! The operation that is creating volumes counts as waiting. Counters answer these questions, so the cost of a message
-//! does not depend on the length of the queue.
+//! The operation that is creating volumes counts as waiting. Counters answer these questions, so the cost of the
+//! decision does not depend on the length of the queue.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
 use mezzo_types::{FrameworkId, Resources};
 
 use super::dependencies::{Dependencies, Usage};
 use super::headroom::Headroom;
 use super::position_of;
+use crate::tasks::TaskKey;
 
 /// Maximum number of messages from the master that wait while a volume is being created. That normally takes
 /// milliseconds. Beyond this limit, the agent closes the connection and reconnects.
@@ -93,6 +95,21 @@ impl Deferred {
         self.last_position = position_of(&message).unwrap_or(self.last_position);
         self.queue.push_back((message, dependencies));
         Ok(())
+    }
+
+    /// Removes the queued kills of a task.
+    pub(super) fn discard_kills(&mut self, (framework, task): &TaskKey) {
+        if !self.frameworks.contains_key(&Some(framework.clone())) {
+            return;
+        }
+        self.queue.retain(|(message, dependencies)| {
+            let Some(Message::KillTask(kill)) = &message.message else { return true };
+            let keep = kill.framework_id != framework.as_str() || kill.task_id != task.as_str();
+            if !keep {
+                decrement(&mut self.frameworks, &dependencies.framework);
+            }
+            keep
+        });
     }
 
     /// Marks the previously returned message as handled, and returns the next message.

@@ -11,6 +11,7 @@ use crate::input::LinkId;
 use crate::invariants::Violation;
 use crate::operations::Operations;
 use crate::output::Output;
+use crate::tasks::TaskKey;
 
 /// Time that a master has to confirm a registration. That normally takes milliseconds, so a slower master is stopped or
 /// partitioned, and a new connection may reach a working master.
@@ -118,6 +119,12 @@ impl Link {
     pub(super) fn last_deferred_position(&self) -> LaunchPosition {
         let connection = self.connection.as_ref();
         connection.map(|connection| connection.deferred.last_position()).unwrap_or_default()
+    }
+
+    pub(crate) fn discard_deferred_kills(&mut self, task: &TaskKey) {
+        if let Some(deferred) = self.deferred_mut() {
+            deferred.discard_kills(task);
+        }
     }
 
     pub(super) fn pop_deferred(&mut self) -> Option<(LinkId, MasterToAgent)> {

@@ -148,6 +148,37 @@ fn framework_stops_waiting_once_its_messages_are_handled() {
 }
 
 #[test]
+fn acknowledgement_of_terminal_update_discards_waiting_kill() {
+    let mut world = world();
+    let container = world.running("t");
+    world.running("other");
+    world.apply(1, reserve("disk:300"));
+    world.apply(2, create("v"));
+    world.kill("t", None);
+    world.kill("other", None);
+    world.exited(&container, 0);
+    world.destroyed(&container);
+    while world.acknowledge("t").is_some() {}
+    world.run(&task("t"), framework(&[]));
+    world.effects.clear();
+    world.made(2, Ok(()));
+    let lines = world.transcript();
+    assert!(lines.contains("launch t") && !lines.contains("send t"), "{lines}");
+    assert!(lines.contains("signal"), "the kill of the other task must remain: {lines}");
+
+    // The discarded kill no longer counts as a waiting message of its framework.
+    world.sequence += 1;
+    world.master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
+        position: Some(LaunchPosition { term: TERM, sequence: world.sequence }),
+        operation_uuid: uuid(3).as_bytes().to_vec().into(),
+        framework_id: "g".into(),
+        info: Some(create("w")),
+    })));
+    world.run(&task("next"), framework(&[]));
+    assert_eq!(world.launches(), ["next"]);
+}
+
+#[test]
 fn ignores_duplicate_of_deferred_operation() {
     let mut world = creating();
     world.apply(3, reserve("cpus:1"));
