@@ -378,6 +378,9 @@ impl Running {
         {
             self.kill_without_records();
         }
+        // All DESTROY operations of this round share their syncs. Their updates may have been sent already. That is
+        // safe, because recovery repeats a removal until a later round handles the acknowledgement.
+        self.agent.volumes.finish_removals();
         Ok(())
     }
 

@@ -88,6 +88,24 @@ pub enum VolumeError {
 pub struct Volumes {
     work_dir: PathBuf,
     remover: Remover,
+    removals: Removals,
+}
+
+/// The remaining work for volumes that have been moved to `volumes/.removed`.
+#[derive(Debug)]
+struct Removals {
+    /// The source and target directories of the moves.
+    to_sync: BTreeSet<PathBuf>,
+    /// The directories for destroyed volumes.
+    to_empty: BTreeSet<PathBuf>,
+    /// The names that the moves have not tried yet.
+    names: RangeFrom<u64>,
+}
+
+impl Default for Removals {
+    fn default() -> Self {
+        Removals { to_sync: BTreeSet::new(), to_empty: BTreeSet::new(), names: 0.. }
+    }
 }
 
 /// The location of a volume.
@@ -113,7 +131,7 @@ impl Volumes {
         disks.sort();
         disks.dedup();
         disks.into_iter().for_each(|removed| remover.remove(removed));
-        Volumes { work_dir: work_dir.to_owned(), remover }
+        Volumes { work_dir: work_dir.to_owned(), remover, removals: Removals::default() }
     }
 
     /// Creates empty directories for new volumes and syncs them to disk.
@@ -136,16 +154,15 @@ impl Volumes {
         Ok(())
     }
 
-    /// Moves the directories of destroyed volumes to `volumes/.removed`, and schedules their deletion. A missing
-    /// directory is not an error, because an earlier call has already moved it.
-    pub fn remove(&self, volumes: &Resources) {
-        let (mut changed, mut to_empty) = (BTreeSet::new(), BTreeSet::new());
-        let mut names = 0_u64..;
+    /// Moves the directories of destroyed volumes to `volumes/.removed`. A missing directory is not an error, because
+    /// an earlier call has already moved it. Call [`Self::finish_removals`] after a series of calls.
+    pub fn remove(&mut self, volumes: &Resources) {
+        let Removals { to_sync, to_empty, names } = &mut self.removals;
         for volume in volumes.iter() {
             let moved = place(&self.work_dir, volume).and_then(|place| {
-                if move_away(&place, &mut names)? {
-                    changed.insert(place.removed.clone());
-                    changed.extend(place.path.parent().map(Path::to_path_buf));
+                if move_away(&place, names)? {
+                    to_sync.insert(place.removed.clone());
+                    to_sync.extend(place.path.parent().map(Path::to_path_buf));
                 }
                 Ok(place.removed)
             });
@@ -160,8 +177,13 @@ impl Volumes {
                 }
             }
         }
-        // Sync the source and target directories once, so that the moves survive a power loss.
-        for path in changed {
+    }
+
+    /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the deletion of the data.
+    /// Syncs each directory only once.
+    pub fn finish_removals(&mut self) {
+        let Removals { to_sync, to_empty, .. } = std::mem::take(&mut self.removals);
+        for path in to_sync {
             if let Err(error) = sync(&path) {
                 tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes");
             }
@@ -311,7 +333,7 @@ mod tests {
     #[test]
     fn creates_empty_volume_and_removes_its_contents() {
         let work = tempfile::tempdir().unwrap();
-        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
         let one = Resources::from(volume("eng/web", "v-1", ""));
         volumes.make(&one).unwrap();
         let path = work.path().join("volumes/roles/eng web/v-1");
@@ -325,6 +347,7 @@ mod tests {
         assert!(!path.exists());
         volumes.make(&one).unwrap();
         assert_eq!(path.read_dir().unwrap().count(), 0);
+        volumes.finish_removals();
         deleted(&work.path().join("volumes/.removed"));
         // Removal is idempotent.
         volumes.remove(&one);
@@ -334,7 +357,7 @@ mod tests {
     #[test]
     fn creates_and_removes_several_volumes_at_once() {
         let work = tempfile::tempdir().unwrap();
-        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
         let mut both = Resources::from(volume("web", "a", ""));
         both.insert(volume("web", "b", ""));
         let role = work.path().join("volumes/roles/web");
@@ -342,7 +365,26 @@ mod tests {
         assert_eq!(role.read_dir().unwrap().count(), 2);
         volumes.remove(&both);
         assert_eq!(role.read_dir().unwrap().count(), 0);
+        volumes.finish_removals();
         deleted(&work.path().join("volumes/.removed"));
+    }
+
+    #[test]
+    fn series_of_removals_shares_its_syncs() {
+        let work = tempfile::tempdir().unwrap();
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let role = work.path().join("volumes/roles/web");
+        let removed = work.path().join("volumes/.removed");
+        for id in ["a", "b", "c"] {
+            let one = Resources::from(volume("web", id, ""));
+            volumes.make(&one).unwrap();
+            volumes.remove(&one);
+            assert!(!role.join(id).exists());
+        }
+        assert_eq!(volumes.removals.to_sync, BTreeSet::from([role, removed.clone()]));
+        volumes.finish_removals();
+        assert!(volumes.removals.to_sync.is_empty());
+        deleted(&removed);
     }
 
     #[test]
@@ -359,7 +401,7 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let disk = tempfile::tempdir().unwrap();
         let root = disk.path().display();
-        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(r#""source": {{"type": "PATH", "path": {{"root": "{root}"}}}},"#);
         let path = Resources::from(volume("web", "v", &source));
         volumes.make(&path).unwrap();
@@ -378,7 +420,7 @@ mod tests {
     fn volume_on_a_mount_disk_leaves_nothing_to_the_next_volume() {
         let [work, disk, victim] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         fs::write(victim.path().join("precious"), "x").unwrap();
-        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(
             r#""source": {{"type": "MOUNT", "mount": {{"root": "{}"}}}},"#,
             disk.path().display()
@@ -391,6 +433,7 @@ mod tests {
         std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
 
         volumes.remove(&mount);
+        volumes.finish_removals();
         deleted(&disk.path().join("volumes/.removed"));
         assert!(victim.path().join("precious").exists());
         volumes.make(&mount).unwrap();
@@ -409,13 +452,14 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let elsewhere = tempfile::tempdir().unwrap();
         fs::write(elsewhere.path().join("precious"), "x").unwrap();
-        let volumes = Volumes::start(work.path(), &Resources::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
         let roles = work.path().join("volumes/roles/web");
         fs::create_dir_all(&roles).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), roles.join("v")).unwrap();
         let one = Resources::from(volume("web", "v", ""));
         assert!(volumes.make(&one).is_err());
         volumes.remove(&one);
+        volumes.finish_removals();
         deleted(&work.path().join("volumes/.removed"));
         assert!(elsewhere.path().join("precious").exists(), "links are removed, not followed");
     }
