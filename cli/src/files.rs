@@ -57,7 +57,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         }
         Err(error) if error.is_not_found() => {
             return Err(Failure::of(&error).hint(
-                "`mezzo fs TASK` lists the sandbox; it is removed some time after the task has ended",
+                "`mezzo fs TASK` lists the sandbox; the agent removes a sandbox some time after \
+                 its task has ended",
             ));
         }
         Err(error) => error,

@@ -329,8 +329,8 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let per = positive_duration(per)?;
     if permits == 0 {
         return Err(format!(
-            "the rate limit `{text}` would never remove an agent; the number before the slash must \
-             be at least 1"
+            "invalid rate limit `{text}`: the number before the slash must be at least 1, or the \
+             master would never remove an agent"
         ));
     }
     Ok(RateLimit { permits, per })

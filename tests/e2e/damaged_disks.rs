@@ -258,7 +258,7 @@ async fn agent_recovers_from_exhausted_quota() {
     };
     cluster.wait("the agent to re-register", back).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
-    assert!(cluster.logs().contains("was used up and has free space again"), "{}", cluster.logs());
+    assert!(cluster.logs().contains("ran out of disk space or quota"), "{}", cluster.logs());
     ends_well(&mut probe, "runs").await;
     kill.wait().expect("`mezzo kill` should exit");
     for id in many {

@@ -103,7 +103,7 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let refused = masters
         .complaint(old, &["join", &others], &older.flags)
         .expect("the master should refuse to start");
-    assert!(refused.contains("the cluster has format 2"), "{refused}");
+    assert!(refused.contains("the cluster uses registry format 2"), "{refused}");
 
     assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
     std::fs::write(&go, "").expect("the write should succeed");

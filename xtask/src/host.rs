@@ -343,10 +343,12 @@ fn prepare(needs: &[Need]) -> Result<()> {
         bail!("apt-get not found; run your system's equivalent of `{by_hand}`");
     }
     // Update the package lists first: they may be outdated, and a fresh image often has no lists.
-    apt(&["update"]).with_context(|| format!("cannot install; try `{by_hand}` as root"))?;
+    apt(&["update"])
+        .with_context(|| format!("cannot install the missing packages; try `{by_hand}` as root"))?;
     let mut install = vec!["install", "--yes", "--no-install-recommends"];
     install.extend(&packages);
-    apt(&install).with_context(|| format!("cannot install; try `{by_hand}` as root"))?;
+    apt(&install)
+        .with_context(|| format!("cannot install the missing packages; try `{by_hand}` as root"))?;
     if let Some(still) = missing.iter().find(|need| !(need.present)()) {
         bail!("installed {}, but its files are still missing", still.package);
     }

@@ -68,7 +68,8 @@ pub(crate) enum Unavailable {
     #[error("the agent is shutting down")]
     ShuttingDown,
     #[error(
-        "the queued calls of the framework's executors use too much of the agent's memory; try again"
+        "the agent is busy: the queued calls of the framework's executors use too much of the \
+         agent's memory; try again"
     )]
     Busy,
 }

@@ -19,8 +19,9 @@ pub enum OfferedPortsError {
     #[error("could not read {0}")]
     Read(&'static str, #[source] io::Error),
     #[error(
-        "the agent offers the ports {0}, which the kernel also chooses for clients; add them to the sysctl \
-         net.ipv4.ip_local_reserved_ports, or set other ports in --resources"
+        "the agent offers the ports {0}, which the kernel also uses as ephemeral ports for \
+         outgoing connections; add them to the sysctl net.ipv4.ip_local_reserved_ports, or set \
+         other ports in --resources"
     )]
     Ephemeral(Ranges),
 }

@@ -179,9 +179,9 @@ impl ConnectionLimiter {
                 limit = self.shared.limit,
                 refused = self.refused(),
                 evicted_connections = self.displaced(),
-                "too many connections: closing idle and (if authentication is required) \
-                 unauthenticated connections, or else refusing new ones; raise the limit of open \
-                 files to allow more"
+                "too many connections: closing idle connections, and unauthenticated connections \
+                 if authentication is required; new connections are refused if none can be closed; \
+                 raise the limit of open files (ulimit -n)"
             );
         }
     }

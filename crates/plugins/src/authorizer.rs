@@ -58,8 +58,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
             tracing::warn!(
                 socket = %socket.display(),
                 reason,
-                "the authorizer plugin does not answer; its last ACLs stay in effect, and if it \
-                 never sent ACLs, every action is denied"
+                "the authorizer plugin does not answer; its last ACLs stay in effect; if the \
+                 plugin has not sent any ACLs yet, every action is denied"
             );
         }
         tokio::time::sleep(retry).await;

@@ -120,8 +120,9 @@ pub enum OpenError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     #[error(
-        "the file system of store {dir} is full, or its disk is too slow, and too many writes are \
-         waiting in memory; free some space there or repair the disk, and start this process again"
+        "too many writes to store {dir} are waiting in memory, because its file system is full, or \
+         its disk is too slow; free some space there or repair the disk, and start this process \
+         again"
     )]
     TooMuchHeld { dir: PathBuf },
 
@@ -154,8 +155,8 @@ pub enum WriteError {
     /// The disk has space again, but the store must be reopened. RocksDB usually recovers by itself from a full disk,
     /// but not from an exceeded quota or a lack of inodes.
     #[error(
-        "the disk or the quota of store {dir} was used up and has free space again; start this process \
-         again to reopen the store"
+        "store {dir} ran out of disk space or quota; space is available again, so start this \
+         process again to reopen the store"
     )]
     Reopen { dir: PathBuf },
 

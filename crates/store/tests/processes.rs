@@ -401,7 +401,7 @@ fn lack_of_inodes_holds_writes_and_requires_reopen() {
     let full = other.next().expect("the child should use up the inodes");
     assert!(full.contains("has too many files"), "{full}");
     let reopen = other.next().expect("the child should free the inodes");
-    assert!(reopen.contains("was used up and has free space again"), "{reopen}");
+    assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
 }
 
 /// RocksDB cannot recover from an exceeded disk quota by itself. The store therefore queues writes until the quota has
@@ -421,7 +421,7 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
     let used = other.next().expect("the child fills the file system");
     assert!(used.contains("the disk quota of ") && used.contains("is used up: new work"), "{used}");
     let reopen = other.next().expect("waits");
-    assert!(reopen.contains("was used up and has free space again"), "{reopen}");
+    assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
     assert_eq!(other.next().as_deref(), Some("done"));
     assert!(other.child.wait().expect("ends").success());
 }

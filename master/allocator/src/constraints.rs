@@ -71,8 +71,9 @@ pub enum ConstraintError {
     #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
     TooLong { bytes: usize, most: usize },
     #[error(
-        "predicate exceeds the limit on the work of parsing a framework's Unicode regular expressions: use \
-         fewer character classes, avoid case-insensitive matching, or write the expressions in ASCII"
+        "predicate makes the framework's Unicode regular expressions too expensive to parse: use \
+         fewer character classes, avoid case-insensitive matching, or write the expressions in \
+         ASCII"
     )]
     UnicodeClasses,
 }

@@ -39,8 +39,9 @@ pub(crate) enum JoinError {
     )]
     OtherCluster { found: String, expected: String },
     #[error(
-        "master {node_id} runs at {address} already, and this work directory is a copy of that \
-         master's; two masters must not share a node id, so delete the copy and join again"
+        "this work directory is a copy of the work directory of master {node_id}, which already \
+         runs at {address}; two masters must not share a node id, so delete the copy and join \
+         again"
     )]
     Copy { node_id: u64, address: String },
 }
@@ -190,6 +191,6 @@ mod tests {
         assert_eq!(come(3, "c", "moved:1"), "3", "nobody is at its old address");
         assert!(come(4, "c", "d:1").contains("was removed"));
         assert!(come(2, "x", "b:1").contains("holds the cluster 'x'"));
-        assert!(come(2, "c", "copy:1").contains("master 2 runs at b:1 already"));
+        assert!(come(2, "c", "copy:1").contains("master 2, which already runs at b:1"));
     }
 }

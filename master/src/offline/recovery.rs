@@ -28,8 +28,8 @@ pub enum RecoveryError {
     )]
     Alone(PathBuf),
     #[error(
-        "this master joined a cluster but has no data yet; use `mezzo log inspect` to find a \
-         master that has data"
+        "cannot recover the cluster from this master, because it joined a cluster but has no data \
+         yet; use `mezzo log inspect` to find a master that has data"
     )]
     Nothing,
     #[error(

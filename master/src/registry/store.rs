@@ -53,8 +53,8 @@ pub enum RegistryError {
     )]
     TooLate { found: u32, max: u32 },
     #[error(
-        "the cluster has format {found} of the registry, but this master supports only formats up \
-         to {known}; upgrade this master"
+        "the cluster uses registry format {found}, but this master supports only formats up to \
+         {known}; upgrade this master"
     )]
     TooNew { found: u32, known: u32 },
     #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]

@@ -105,13 +105,16 @@ impl Metric {
         let (base, kind) = match (kind, name.strip_suffix("_ms")) {
             ("timer", Some(base)) => (format!("{base}_seconds"), "histogram"),
             ("counter" | "gauge" | "histogram", _) => (name.to_owned(), kind),
-            _ => bail!("the type must be counter, gauge, histogram or, for a name in _ms, timer"),
+            _ => bail!(
+                "the type must be counter, gauge, histogram or timer; a timer's name must end in \
+                 _ms"
+            ),
         };
         let (family, key) = match endpoints {
             "both" => (Some(format!("mezzo_{}", base.replace('/', "_"))), Some(name.to_owned())),
             "prometheus" => (Some(base), None),
             "snapshot" => (None, Some(name.to_owned())),
-            _ => bail!("the endpoints must be both, prometheus or snapshot"),
+            _ => bail!("the endpoints must be `both`, `prometheus` or `snapshot`"),
         };
         Ok(Metric {
             family,

@@ -383,7 +383,8 @@ impl Shared {
             let error = mezzo_telemetry::chain(&error).to_string();
             tracing::warn!(
                 error,
-                "could not stop eBPF from dropping the traffic of new containers"
+                "could not turn off the port enforcement of the agent's previous run; eBPF may \
+                 drop the traffic of new containers"
             );
         }
     }

@@ -100,8 +100,8 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
     if let Err(error) = discard_orphans(&orphans, &settings.pins) {
         tracing::warn!(
             error = describe(error),
-            "could not detach the eBPF programs left behind by another agent on this machine \
-             whose cgroup has been deleted"
+            "could not detach the eBPF programs that another agent left on this machine; that \
+             agent's cgroup no longer exists"
         );
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;

@@ -25,7 +25,7 @@ pub enum Refused {
     Outside,
     #[error("the path is {file_type}, and only regular files can be read", file_type = .0)]
     Kind(&'static str),
-    #[error("the file is a hard link to a file of another user")]
+    #[error("the file is a hard link to a file of another user, and such links may not be read")]
     Foreign,
     #[error("the path is not a directory")]
     NoDirectory,
@@ -184,7 +184,10 @@ mod tests {
         assert_eq!(said("pipe"), "the path is a pipe, and only regular files can be read");
         assert_eq!(said("null"), "the path is a device, and only regular files can be read");
         assert_eq!(said("deep"), "the path is a directory, and only regular files can be read");
-        assert_eq!(said("hard"), "the file is a hard link to a file of another user");
+        assert_eq!(
+            said("hard"),
+            "the file is a hard link to a file of another user, and such links may not be read"
+        );
         assert_eq!(said("none"), "no such file or directory");
 
         let names = |path: &str| {

@@ -25,12 +25,11 @@ pub enum RecoverError {
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the checkpointed reservation or volume {kept} needs {wanted}, which is missing from the \
-         resources configured now (after applying the preceding checkpointed reservations and \
-         volumes, they are {left}). \
-         Restore the old --resources, and destroy the volume or release the reservation before \
-         you reduce them. Or remove the work directory to join as a new agent, which loses all \
-         tasks and volumes"
+        "the checkpointed reservation or volume {kept} needs {wanted}, but the configured \
+         resources have only {left} after applying the preceding reservations and volumes. Restore \
+         the old --resources, and destroy the volume or release the reservation before you reduce \
+         them. Or remove the work directory to join as a new agent, which loses all tasks and \
+         volumes"
     )]
     Reservations { kept: String, wanted: String, left: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.

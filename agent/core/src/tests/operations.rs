@@ -322,7 +322,7 @@ fn new_configuration_must_cover_reservations() {
     let refused = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
     let refused =
         refused.expect_err("a disk of 250 MB cannot hold a reservation of 300 MB").to_string();
-    assert!(refused.contains("missing from the resources configured now"), "{refused}");
+    assert!(refused.contains("but the configured resources have only"), "{refused}");
 }
 
 #[test]

@@ -46,8 +46,9 @@ pub enum PullError {
     DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
 
     #[error(
-        "the images that the framework's principal uses on this agent need more than {} MiB of the agent's \
-         memory for their configurations, users and groups; use fewer different images at a time",
+        "the framework's principal uses too many images on this agent: their configurations, users \
+         and groups need more than {} MiB of the agent's memory; use fewer different images at a \
+         time",
         limit_bytes >> 20
     )]
     TooManyImages { limit_bytes: usize },

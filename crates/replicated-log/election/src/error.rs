@@ -42,7 +42,11 @@ pub enum DetectError {
     )]
     NobodyAnnounced { url: String },
     /// See [`DetectorSettings::accepts_unverified`](crate::DetectorSettings::accepts_unverified).
-    #[error("could not verify any master in ZooKeeper at {url} with the password of the masters")]
+    #[error(
+        "could not verify any master in ZooKeeper at {url}; put the user and password of the \
+         masters' --zk into the URL and let only that user change the path, or list the masters as \
+         host:port,host:port instead"
+    )]
     Unverified { url: String },
     /// The required Cargo feature is disabled.
     #[error(

@@ -87,7 +87,10 @@ pub enum OperationFault {
          PATH disk or a MOUNT disk"
     )]
     DiskKind { field: &'static str, resource: String, kind: &'static str },
-    #[error("'{field}' has {resource} whose 'disk' has neither 'persistence' nor 'source'")]
+    #[error(
+        "'{field}' has {resource} whose 'disk' has neither 'persistence' nor 'source': set one of \
+         them, or omit 'disk'"
+    )]
     EmptyDisk { field: &'static str, resource: String },
     #[error("'{field}' names the persistence id '{id}' twice for role '{role}': it must be unique")]
     RepeatedId { field: &'static str, id: String, role: String },

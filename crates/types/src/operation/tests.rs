@@ -231,7 +231,7 @@ fn each_rule_has_its_error_message() {
         (
             create(&disk(r#", "disk": {}"#)),
             "'create.volumes' has disk(dynamic web):64 whose 'disk' has neither 'persistence' nor \
-             'source'"
+             'source': set one of them, or omit 'disk'"
                 .to_owned(),
         ),
         (

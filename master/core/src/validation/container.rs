@@ -69,8 +69,9 @@ fn check_user(
     }
     if request.is_root_equivalent() {
         return Err(format!(
-            "{who} is privileged, shares a namespace of the host, allows real-time priorities, or has effective \
-             capabilities without an image: this cluster does not run tasks as root; remove the setting, or start the \
+            "{who} has a setting that is equivalent to root (it is privileged, shares a namespace \
+             of the host, allows real-time priorities, or has effective capabilities without an \
+             image): this cluster does not run tasks as root; remove the setting, or start the \
              master with --root-submissions"
         ));
     }

@@ -347,8 +347,9 @@ impl Keeper {
                 if self.last_logged_stray.as_ref().is_none_or(|last| *last < name) {
                     tracing::warn!(
                         path, %error,
-                        "could not delete a znode that no master created, and Mesos clients may take \
-                         it for the leader; remove it with `deleteall` in zkCli.sh"
+                        "could not delete a znode that no master created; Mesos clients may \
+                         mistake that znode for the leader, so remove it with `deleteall` in \
+                         zkCli.sh"
                     );
                     self.last_logged_stray = Some(name);
                 }

@@ -51,7 +51,8 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
     match client.set_acl(url.path(), &acl(url), None).await {
         Ok(_) => tracing::warn!(
             zookeeper = %url,
-            "anyone could change the masters' path in ZooKeeper; changes now need the password"
+            "restricted the ACL of the masters' path in ZooKeeper, because anyone could change \
+             that path; changes now need the password in --zk"
         ),
         // This master may not change the ACL. Return `Ok`, so that it still creates its znode. Otherwise clients would
         // find only the znodes of an attacker.

@@ -167,9 +167,9 @@ impl FrameworkBudgets {
             return Ok(());
         }
         Err(format!(
-            "the frameworks of {} would need {wanted} checks per agent in the allocator to match their roles, \
-             offer filters and offer constraints, but the limit is {WORK_MAX}: remove frameworks, or use \
-             fewer roles, filters or constraints",
+            "the frameworks of {} would have too many roles, offer filters and offer constraints: \
+             the allocator would need {wanted} checks per agent, but the limit is {WORK_MAX}; \
+             remove frameworks, or use fewer roles, filters or constraints",
             owner(principal)
         ))
     }

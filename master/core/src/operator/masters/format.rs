@@ -109,9 +109,9 @@ impl Master {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
-            "the cluster has format {} for its replicated data, but the joining master supports \
-             only formats up to {format}: install the same release as on the other masters, and \
-             start the joining master without --cluster-format-max",
+            "the cluster uses registry format {}, but the joining master supports only formats up \
+             to {format}: install the same release as on the other masters, and start the joining \
+             master without --cluster-format-max",
             self.masters.format
         )))
     }
