@@ -14,7 +14,7 @@ use super::records::{FILES, FileRecord, encode};
 use super::{CacheError, ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Interval at which a caller that waits for another caller's download checks whether it was cancelled. The end of
+/// Interval at which a caller checks for its own cancellation while it waits for another caller's download. The end of
 /// the download wakes the caller immediately.
 const CANCEL_CHECK: Duration = Duration::from_millis(250);
 

@@ -148,8 +148,8 @@ impl Withheld {
         self.seen.insert(agent);
     }
 
-    /// Takes up to `allowed` agents whose resources were kept free for quota guarantees, so that the next allocation
-    /// pass checks them again. Returns an empty list if no agent needs another check.
+    /// Removes and returns at most `self.allowed` agents for the next allocation pass to check again. Their resources
+    /// were kept free for quota guarantees. Returns an empty list if no agent needs another check.
     fn next(&mut self) -> Vec<AgentNo> {
         let around = self.unseen.range(self.next..).chain(self.unseen.range(..self.next));
         let some = Vec::from_iter(around.take(self.allowed).copied());

@@ -168,7 +168,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Returns whether the master at `address` is a candidate. `path` and `stat` belong to the master's znode.
+    /// Returns whether the client may connect to the master at `address`. `path` and `stat` belong to the master's znode.
     async fn accepts(
         &self,
         client: &Client,
