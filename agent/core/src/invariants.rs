@@ -68,9 +68,8 @@ pub enum Violation {
     )]
     Orphan(ContainerId),
     #[error(
-        "persist-before-promise: invariant violated: an action of the agent waits for \
-         checkpoint write {0}, which is not queued \
-         before the action"
+        "persist-before-promise: invariant violated: an effect depends on checkpoint write {0}, but that write is not \
+         ahead of the effect in the output queue"
     )]
     Position(Position),
     #[error(

@@ -63,7 +63,8 @@ impl Core {
         if !self.accept_position(id, &message) {
             return;
         }
-        // Every operation passes through the queue, so that the queue knows the operation that is creating volumes.
+        // Every operation passes through the queue, even if the queue is empty. The operation may start to create
+        // volumes, and the queue must then know its dependencies to decide which later messages wait.
         if is_operation(&message) || self.operations.is_creating_volumes() {
             self.overtake_or_defer(now, id, message);
         } else {

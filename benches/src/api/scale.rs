@@ -157,8 +157,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             None,
             format!(
                 "a new framework runs one task of {} s: time from SUBSCRIBE to TASK_FINISHED minus those {0} s, \
-                 median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, but its \
-                 simulated agents ran on 99 machines",
+                 median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
+                 simulated agents spread over 99 machines",
                 NEWCOMER_RUNS.min(time / 4).as_secs_f64(),
                 waits.quantile_ms(1.0),
             ),

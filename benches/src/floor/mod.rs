@@ -60,7 +60,7 @@ impl Floor {
     /// # Errors
     /// A round failed. The child process prints the reason to stderr.
     pub fn rounds(&mut self, count: usize) -> Result<Vec<Round>> {
-        let commands = self.commands.as_mut().context("the baseline has ended")?;
+        let commands = self.commands.as_mut().context("the baseline's stdin is not piped")?;
         writeln!(commands, "{count}").context("cannot write to the baseline")?;
         (0..count).map(|_| self.answer()).collect()
     }

@@ -53,7 +53,7 @@ impl Floor {
     }
 
     fn order(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
-        let commands = self.commands.as_mut().context("the baseline has ended")?;
+        let commands = self.commands.as_mut().context("the baseline's stdin is not piped")?;
         writeln!(commands, "{kind} {count}").context("cannot write to the baseline")?;
         let mut line = String::new();
         let mut answer = || {

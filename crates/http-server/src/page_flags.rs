@@ -6,7 +6,7 @@ use http::uri::Authority;
 
 use crate::web_pages::PageRules;
 
-/// Flags that decide which requests of web pages are answered.
+/// Flags that control which requests from web browsers the server accepts.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct PageFlags {
     /// Additional host names of this server, such as mesos.example.org,leader.mesos. Without TLS, requests for

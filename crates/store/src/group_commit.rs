@@ -179,8 +179,8 @@ impl GroupCommit {
         WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
     }
 
-    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notice`, the notification that
-    /// the writer requested. If the batch must be held in memory instead, stores `notice` with it and returns `None`.
+    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notice` for the caller to handle.
+    /// If the batch must be held in memory instead, stores `notice` with the batch and returns `None`.
     pub fn log(&self, batch: Batch, notice: Notice) -> Result<Option<Notice>, WriteError> {
         let mut state = self.state();
         if let Some(first) = &state.failure {

@@ -99,7 +99,8 @@ pub enum OperationFault {
     #[error("'{field}' is {amount}: it must be greater than 0")]
     NotPositive { field: &'static str, amount: f64 },
     #[error(
-        "'grow_volume.addition' is {addition}: it must match the volume's underlying disk, {disk}"
+        "'grow_volume.addition' is {addition}: it must be disk space with the same reservations and source as the \
+         volume's disk, {disk}"
     )]
     OtherDisk { addition: String, disk: String },
     #[error("'grow_volume.volume' is on a MOUNT disk, which cannot be resized")]

@@ -279,8 +279,8 @@ fn each_rule_has_its_error_message() {
         ),
         (
             grow(&volume("d", ""), cpus),
-            "'grow_volume.addition' is cpus:1: it must match the volume's underlying disk, \
-             disk(dynamic web):64"
+            "'grow_volume.addition' is cpus:1: it must be disk space with the same reservations and source as the \
+             volume's disk, disk(dynamic web):64"
                 .to_owned(),
         ),
         (

@@ -92,10 +92,11 @@ struct Node {
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// State of [`Sorter::Random`]. `turn` is this node's sort key: the sibling with the smallest `turn` gets the next
-    /// offer, and its `turn` then grows by a random amount. `time` is the `turn` at which a child of this node last got
-    /// an offer; a child that was idle restarts from there.
+    /// Virtual time of this node's next offer under [`Sorter::Random`]. The sibling with the smallest `turn` gets the
+    /// offer, and its `turn` then grows by a random amount.
     turn: f64,
+    /// Virtual time of the latest offer to a child of this node. When an idle child wants offers again, its `turn` is
+    /// moved past this time.
     time: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
     quota_priority: QuotaPriority,
