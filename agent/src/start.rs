@@ -23,7 +23,7 @@ use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_containerizer::host::open_directory::{closed_above, create_open};
 use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
-use mezzo_agent_containerizer::volumes::{VolumeRoot, Volumes};
+use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
 use mezzo_http_server::{
@@ -89,6 +89,8 @@ pub enum AgentError {
     },
     #[error("could not determine the agent's resources")]
     Resources(#[source] ResourcesError),
+    #[error("could not use a disk for volumes")]
+    Disk(#[source] DiskError),
     #[error("could not discover the agent's GPUs")]
     Gpus(#[source] DiscoverError),
     #[error(
@@ -259,6 +261,7 @@ impl Prepared {
         let resources =
             machine::resources(flags.resources.as_deref(), &flags.default_role, &work_dir, found)
                 .map_err(AgentError::Resources)?;
+        check_disks(&work_dir, &resources).map_err(AgentError::Disk)?;
         let offered = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         let gpus = Gpus::new(inventory.unwrap_or_default(), offered);
         let address = SocketAddr::new(flags.ip, flags.port);

@@ -1,6 +1,8 @@
 //! Reservations and persistent volumes over HTTP, as a stateful framework uses them. The data survives tasks and daemon
 //! restarts, and is deleted on DESTROY.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use mezzo_tests::{Cluster, Options};
@@ -223,6 +225,31 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     let removed = cluster.agent_work_dir().join("volumes/.removed");
     let emptied = |_: &Cluster| (removed.read_dir().ok()?.count() == 0).then_some(());
     cluster.wait("the data to be deleted", emptied).expect("the wait should succeed");
+}
+
+/// A user plants a link while a disk's root is world-writable. The agent used to empty the link's target as root.
+#[test]
+fn agent_refuses_disk_with_planted_link() {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let [disk, victim] = ["scratch", "victim"].map(|name| cluster.directory().join(name));
+    for directory in [&disk.join("volumes"), &victim.join("precious")] {
+        fs::create_dir_all(directory).expect("the directory should be created");
+    }
+    symlink(&victim, disk.join("volumes/.removed")).expect("the link should be created");
+    let resources = json!([{"name": "disk", "type": "SCALAR", "scalar": {"value": 64},
+                            "disk": {"source": {"type": "PATH", "path": {"root": disk}}}}]);
+    let resources = format!("--resources={resources}");
+    let work_dir = format!("--work-dir={}/other-work", cluster.directory().display());
+    let runtime_dir = format!("--runtime-dir={}/other-run", cluster.directory().display());
+    let line = ["agent", "--port=0", &work_dir, &runtime_dir, &resources];
+    for (mode, advice) in [(0o1777, "chmod o-w"), (0o755, "remove the link")] {
+        fs::set_permissions(&disk, Permissions::from_mode(mode)).expect("chmod should succeed");
+        let output = cluster.mezzo(&line).expect("mezzo should run");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{error}");
+        assert!(error.contains(advice), "{error}");
+        assert!(victim.join("precious").exists());
+    }
 }
 
 #[test]

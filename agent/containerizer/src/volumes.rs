@@ -13,10 +13,12 @@
 //! is moved atomically to `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted
 //! agent finishes the deletion. Nothing else ever deletes a volume's data.
 //!
+//! - `disks`: the check that other users cannot redirect these paths;
 //! - `link`: a task's volumes in its sandbox;
 //! - `named`, `host_paths`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
+mod disks;
 mod host_paths;
 mod link;
 mod live_mount;
@@ -35,6 +37,7 @@ use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
+pub use self::disks::{DiskError, check_disks};
 pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::HostPath;
 pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
