@@ -11,7 +11,8 @@
 //!
 //! As in Mesos, a `/` in a role name becomes a space in the path; role names cannot contain spaces. A destroyed volume
 //! is moved atomically to `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted
-//! agent finishes the deletion. Nothing else ever deletes a volume's data.
+//! agent finishes the deletion. If the move fails, the volume is deleted in place. Nothing else ever deletes a volume's
+//! data.
 //!
 //! - `disks`: the check that other users cannot redirect these paths;
 //! - `link`: a task's volumes in its sandbox;
@@ -32,6 +33,7 @@ use std::io;
 use std::ops::RangeFrom;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
@@ -46,6 +48,8 @@ pub(crate) use self::named::open_named;
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
+use crate::report::chain;
+use crate::sandbox::remove_tree;
 
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
@@ -78,8 +82,8 @@ pub enum VolumeError {
         #[source]
         source: io::Error,
     },
-    #[error("could not move the destroyed volume {path} aside for deletion: {source}")]
-    Move {
+    #[error("could not delete the destroyed volume {path}: {source}")]
+    Delete {
         path: PathBuf,
         #[source]
         source: io::Error,
@@ -111,6 +115,24 @@ impl Default for Removals {
     }
 }
 
+impl Removals {
+    /// Frees the path of a volume, and records the remaining work.
+    fn add(&mut self, place: VolumeLocation) -> Result<(), VolumeError> {
+        let parent = place.path.parent().map(Path::to_path_buf);
+        match move_away(&place, &mut self.names) {
+            Ok(false) => {}
+            Ok(true) => self.to_sync.extend(parent.into_iter().chain([place.removed.clone()])),
+            Err(error) => {
+                tracing::warn!(path = %place.path.display(), %error, "could not move a destroyed volume; deleting it in place");
+                delete_in_place(&place.path)?;
+                self.to_sync.extend(parent);
+            }
+        }
+        self.to_empty.insert(place.removed);
+        Ok(())
+    }
+}
+
 /// The location of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VolumeLocation {
@@ -120,20 +142,20 @@ pub(crate) struct VolumeLocation {
 }
 
 impl Volumes {
-    /// Starts the background remover, and resumes interrupted deletions on all disks in `total`.
+    /// Starts the background remover. On all disks in `total`, creates `volumes/.removed` and resumes interrupted
+    /// deletions. The disks must have passed [`check_disks`].
     pub fn start(work_dir: &Path, total: &Resources) -> Self {
         let remover = Remover::start();
-        let mut disks = vec![work_dir.join("volumes").join(REMOVED)];
-        for resource in total.iter() {
-            let mut volume = resource.clone();
-            volume.disk = volume.disk.map(|disk| disk.as_ref().clone().into());
-            if let Some(removed) = removed_of_disk(work_dir, &volume) {
-                disks.push(removed);
+        let mut roots = disks::additional_roots(work_dir, total);
+        roots.insert(work_dir.to_owned());
+        for root in roots {
+            let removed = root.join("volumes").join(REMOVED);
+            // A full disk must not stop the agent, which has to run to destroy the volumes that fill the disk.
+            if let Err(error) = fs::create_dir_all(&removed) {
+                tracing::warn!(path = %removed.display(), %error, "could not create the directory for destroyed volumes");
             }
+            remover.remove(removed);
         }
-        disks.sort();
-        disks.dedup();
-        disks.into_iter().for_each(|removed| remover.remove(removed));
         Volumes { work_dir: work_dir.to_owned(), remover, removals: Removals::default() }
     }
 
@@ -157,27 +179,16 @@ impl Volumes {
         Ok(())
     }
 
-    /// Moves the directories of destroyed volumes to `volumes/.removed`. A missing directory is not an error, because
-    /// an earlier call has already moved it. Call [`Self::finish_removals`] after a series of calls.
+    /// Moves the directories of destroyed volumes to `volumes/.removed`, or deletes them in place if the move fails. A
+    /// missing directory is not an error, because an earlier call has already removed it. Call
+    /// [`Self::finish_removals`] after a series of calls.
     pub fn remove(&mut self, volumes: &Resources) {
-        let Removals { to_sync, to_empty, names } = &mut self.removals;
         for volume in volumes.iter() {
-            let moved = place(&self.work_dir, volume).and_then(|place| {
-                if move_away(&place, names)? {
-                    to_sync.insert(place.removed.clone());
-                    to_sync.extend(place.path.parent().map(Path::to_path_buf));
-                }
-                Ok(place.removed)
-            });
-            match moved {
-                Ok(removed) => {
-                    to_empty.insert(removed);
-                }
-                // The volume still counts as destroyed, although its directory could not be moved. A new volume with
-                // the same id cannot be created until an operator removes the data.
-                Err(error) => {
-                    tracing::error!(%volume, %error, "could not remove the data of a destroyed volume")
-                }
+            let removed = place(&self.work_dir, volume).and_then(|place| self.removals.add(place));
+            // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
+            // removes the data.
+            if let Err(error) = removed {
+                tracing::error!(%volume, %error, "could not remove the data of a destroyed volume");
             }
         }
     }
@@ -240,14 +251,11 @@ fn disk_root(
     Ok(Some((work_dir.join(root), source.kind)))
 }
 
-fn removed_of_disk(work_dir: &Path, resource: &Resource) -> Option<PathBuf> {
-    let (root, _) = disk_root(work_dir, resource).ok()??;
-    Some(root.join("volumes").join(REMOVED))
-}
-
 fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     let path = &place.path;
     let failed = |source| VolumeError::Make { path: path.clone(), source };
+    // Create this directory before a task can use up the disk's inodes or blocks.
+    fs::create_dir_all(&place.removed).map_err(failed)?;
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).map_err(failed)?;
     }
@@ -274,17 +282,28 @@ fn is_empty(path: &Path) -> io::Result<bool> {
 }
 
 /// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the volume is missing.
-fn move_away(place: &VolumeLocation, names: &mut RangeFrom<u64>) -> Result<bool, VolumeError> {
-    let path = &place.path;
-    let failed = |source: io::Error| VolumeError::Move { path: path.clone(), source };
-    match fs::symlink_metadata(path) {
+fn move_away(place: &VolumeLocation, names: &mut RangeFrom<u64>) -> io::Result<bool> {
+    match fs::symlink_metadata(&place.path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(error),
         Ok(_) => {}
     }
-    fs::create_dir_all(&place.removed).map_err(failed)?;
-    rename_into(path, &place.removed, names).map_err(failed)?;
+    fs::create_dir_all(&place.removed)?;
+    rename_into(&place.path, &place.removed, names)?;
     Ok(true)
+}
+
+/// Deletes a volume without moving it, and blocks until it is gone.
+///
+/// The deletion cannot run in the background, because nothing on the disk marks the volume as destroyed. Blocking keeps
+/// the agent from reusing the path, and from forgetting the DESTROY operation, which recovery repeats after a crash.
+fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
+    let failed = |source| VolumeError::Delete { path: path.to_owned(), source };
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Err(failed(Errno::EINVAL.into()));
+    };
+    remove_tree(parent, &name.to_string_lossy(), &AtomicBool::new(false))
+        .map_err(|error| failed(io::Error::other(chain(&error))))
 }
 
 /// Moves an entry atomically to the next unused name of `names` in a directory on the same file system.
@@ -308,6 +327,7 @@ fn sync(directory: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use mezzo_proto::v1;
+    use nix::mount::{MntFlags, MsFlags, umount2};
 
     use super::*;
 
@@ -448,6 +468,72 @@ mod tests {
             nix::sys::stat::Mode::empty(),
         )
         .unwrap_err();
+    }
+
+    /// A MOUNT disk with few inodes.
+    struct SmallDisk(tempfile::TempDir);
+
+    impl SmallDisk {
+        const INODES: u32 = 64;
+
+        fn new() -> SmallDisk {
+            let root = tempfile::tempdir().unwrap();
+            let (kind, options) = (Some("tmpfs"), format!("mode=755,nr_inodes={}", Self::INODES));
+            nix::mount::mount(kind, root.path(), kind, MsFlags::empty(), Some(options.as_str()))
+                .unwrap();
+            SmallDisk(root)
+        }
+
+        fn volume(&self, role: &str) -> Resources {
+            let root = self.0.path().display();
+            let source =
+                format!(r#""source": {{"type": "MOUNT", "mount": {{"root": "{root}"}}}},"#);
+            volume(role, "v", &source).into()
+        }
+
+        fn path(&self, below_volumes: &str) -> PathBuf {
+            self.0.path().join("volumes").join(below_volumes)
+        }
+
+        fn use_up_inodes(&self, below_volumes: &str) {
+            let directory = self.path(below_volumes);
+            let create = |number: u32| File::create(directory.join(number.to_string())).err();
+            let error = (0..Self::INODES).find_map(create).unwrap();
+            assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        }
+    }
+
+    impl Drop for SmallDisk {
+        fn drop(&mut self) {
+            let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
+        }
+    }
+
+    #[test]
+    fn frees_disk_without_free_inodes_for_the_next_role() {
+        let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
+        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        volumes.make(&disk.volume("a")).unwrap();
+        disk.use_up_inodes("roles/a/v");
+        volumes.remove(&disk.volume("a"));
+        assert!(disk.path(".removed/0").exists(), "the volume is moved, not deleted in place");
+        volumes.finish_removals();
+        deleted(&disk.path(REMOVED));
+        volumes.make(&disk.volume("b")).unwrap();
+    }
+
+    /// The agent restarts on a full disk that lacks `volumes/.removed`, and recovery repeats a DESTROY.
+    #[test]
+    fn deletes_volume_in_place_if_it_cannot_be_moved() {
+        let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
+        fs::create_dir_all(disk.path("roles/a/v")).unwrap();
+        disk.use_up_inodes("roles/a/v");
+        let mut volumes = Volumes::start(work.path(), &disk.volume("a"));
+        volumes.remove(&disk.volume("a"));
+        assert!(!disk.path("roles/a/v").exists());
+        assert_eq!(volumes.removals.to_sync, BTreeSet::from([disk.path("roles/a")]));
+        volumes.make(&disk.volume("a")).unwrap();
+        assert_eq!(disk.path("roles/a/v").read_dir().unwrap().count(), 0);
     }
 
     #[test]
