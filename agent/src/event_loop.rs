@@ -5,6 +5,7 @@
 
 pub(crate) mod executors;
 mod outbox;
+pub(crate) mod port_load;
 pub(crate) mod waiting_memory;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use tokio::sync::{mpsc, watch};
 use crate::checkpoint::{self, Records};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::outbox::Outbox;
+use crate::event_loop::port_load::PortLoad;
 use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
 use crate::view::View;
@@ -85,6 +87,7 @@ pub(crate) struct Agent {
     pub(crate) statistics: watch::Sender<Statistics>,
     pub(crate) launch_times: LaunchTimes,
     pub(crate) volumes: Volumes,
+    pub(crate) port_load: PortLoad,
     /// The key that verifies the tokens that the master issues to callers of this agent's API.
     pub(crate) agent_key: OwnAgentKey,
 }
@@ -182,10 +185,7 @@ impl Agent {
                 }
                 // Cancel-safe. The channel cannot close, because `running` holds the sender.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
-                () = sleep_until(running.agent.clock, timeout) => {
-                    let now = running.agent.clock.now();
-                    running.agent.core.handle_timeout(now);
-                }
+                () = sleep_until(running.agent.clock, timeout) => running.timeout(),
                 () = heartbeat.due() => {}
                 // `asked` keeps this future from being polled again after it has resolved.
                 order = &mut shutdown, if !asked => {
@@ -255,6 +255,14 @@ impl Running {
     fn input(&mut self, input: Input) {
         let now = self.agent.clock.now();
         self.agent.core.handle(now, input);
+    }
+
+    fn timeout(&mut self) {
+        if self.agent.port_load.check_overload() {
+            self.input(Input::PortOverloaded);
+        }
+        let now = self.agent.clock.now();
+        self.agent.core.handle_timeout(now);
     }
 
     fn link_event(&mut self, event: LinkEvent) {

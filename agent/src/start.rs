@@ -46,6 +46,7 @@ use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, Records, store_path};
 use crate::event_loop::executors::ExecutorHandle;
+use crate::event_loop::port_load::PortLoad;
 use crate::event_loop::{
     Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
 };
@@ -417,6 +418,8 @@ impl Recovered {
         let connections = connections_beside(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
         let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
+        let port_load = PortLoad::new(&listener, limiter.clone())
+            .map_err(|source| AgentError::Listen { address, source })?;
         metrics::register_port(&metrics, limiter.clone());
         metrics::register_device_guard(&metrics, containers.clone());
         let images = containers.images().clone();
@@ -468,6 +471,7 @@ impl Recovered {
             statistics,
             launch_times,
             volumes,
+            port_load,
             agent_key,
         };
         // Run the event loop on a runtime worker, so that messages to and from connections and containers need not wake

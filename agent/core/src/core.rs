@@ -41,6 +41,8 @@ pub struct Core {
     pub(crate) departure: Departure,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
     pub(crate) shortage: Option<String>,
+    /// Time of the latest [`Input::PortOverloaded`].
+    pub(crate) overloaded_at: Option<Now>,
     pub(crate) ids: IdSource,
     pub(crate) statistics: Statistics,
     pub(crate) output: Output,
@@ -69,6 +71,7 @@ impl Core {
             drain: DrainState::default(),
             departure: Departure::default(),
             shortage: None,
+            overloaded_at: None,
             ids: IdSource::new(seed),
             statistics: Statistics::default(),
             output,
@@ -91,6 +94,7 @@ impl Core {
                 self.volumes_made(now, operation, outcome);
             }
             Input::DiskSpace { shortage } => self.shortage = shortage,
+            Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
         }
@@ -105,7 +109,7 @@ impl Core {
             } else if self.link.next_deadline() == Some(due_ns) {
                 self.link_timeout(now);
             } else if let Some(key) = self.executors.pop_timer(due_ns) {
-                self.executor_timeout(&key);
+                self.executor_timeout(now, &key);
             }
         }
         self.updates.handle_timeout(now);

@@ -16,6 +16,7 @@
 //! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
 //! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits by their numbers;
 //! - [`bring_loopback_up`]: the only interface of a new network namespace;
+//! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
@@ -34,6 +35,7 @@ mod file_access;
 mod fork;
 mod inherited;
 mod keyring;
+mod listen_queue;
 mod memfd;
 mod memory;
 mod mounts;
@@ -60,6 +62,7 @@ pub use file_access::{FileAccess, with_file_access};
 pub use fork::{Keep, Parent, fork};
 pub use inherited::inherited_descriptors;
 pub use keyring::join_new_session_keyring;
+pub use listen_queue::{ListenQueue, listen_queue};
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{

@@ -256,6 +256,10 @@ impl Executor {
         self.due_ns = Some(now.plus(timeout));
     }
 
+    pub(super) fn set_deadline(&mut self, due_ns: u64) {
+        self.due_ns = Some(due_ns);
+    }
+
     pub(super) fn limit_deadline(&mut self, latest_ns: u64) {
         self.due_ns = self.due_ns.map(|due_ns| due_ns.min(latest_ns));
     }

@@ -10,6 +10,10 @@ use super::{Executor, ExecutorKey, ExecutorPhase};
 use crate::core::Core;
 use crate::tasks::{Failure, KillCause, Task, TaskKey};
 
+/// Time that an executor has to subscribe after an overload of the agent's port. TCP retransmits a dropped packet at
+/// growing intervals of up to 120 s, and the executor may pause for up to 15 s before it connects again.
+const OVERLOAD_GRACE: Duration = Duration::from_secs(150);
+
 impl Core {
     /// Asks an executor to kill a task. If the task has not been delivered to the executor yet, the agent ends the task
     /// itself.
@@ -92,8 +96,16 @@ impl Core {
         self.destroy_executor_container(key);
     }
 
-    pub(crate) fn executor_timeout(&mut self, key: &ExecutorKey) {
+    pub(crate) fn executor_timeout(&mut self, now: Now, key: &ExecutorKey) {
         let Some(executor) = self.executors.get(key) else { return };
+        // Any task can flood the agent's port. A flood must not get the executors of other frameworks killed.
+        if executor.must_subscribe()
+            && let Some(due_ns) = self.overloaded_at.map(|at| at.plus(OVERLOAD_GRACE))
+            && !now.reached(due_ns)
+        {
+            self.executors.update(key, |executor| executor.set_deadline(due_ns));
+            return;
+        }
         let failure = match executor.phase() {
             ExecutorPhase::Registering => {
                 let timeout = format_duration(self.config.executor_registration_timeout);

@@ -75,6 +75,33 @@ fn destroys_executor_after_reregistration_timeout() {
 }
 
 #[test]
+fn executor_survives_overload_of_any_length() {
+    let (mut world, container) = World::with_executor();
+    world.restart(config(), &[(&container, running())]);
+    for _ in 0..10 {
+        world.handle(Input::PortOverloaded);
+        world.pass(100.0);
+    }
+    assert!(!world.transcript().contains("destroy"));
+    world.executor_call(Some(STREAM), subscribe_call(&["t"], Vec::new()));
+    world.pass(1000.0);
+    assert!(!world.transcript().contains("destroy"));
+}
+
+#[test]
+fn destroys_missing_executor_after_overload_ends() {
+    let (mut world, container) = World::with_executor();
+    world.restart(config(), &[(&container, running())]);
+    world.handle(Input::PortOverloaded);
+    world.pass(149.0);
+    assert!(!world.transcript().contains("destroy"));
+    world.pass(2.0);
+    assert!(world.transcript().contains("destroy"));
+    world.exited(&container, 9);
+    assert_eq!(world.latest("t").reason(), Reason::ExecutorReregistrationTimeout);
+}
+
+#[test]
 fn partition_aware_framework_gets_precise_state() {
     let mut world = World::registered();
     let aware = || framework(&[capability::Type::PartitionAware]);

@@ -1,0 +1,72 @@
+//! Detects that the agent's port is overloaded, which can keep executors from subscribing.
+
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+
+use mezzo_agent_sys::listen_queue;
+use mezzo_http_server::ConnectionLimiter;
+use tokio::net::TcpListener;
+
+/// Length of the listen queue that counts as an overload. The queue is almost empty while the agent keeps up, and a
+/// long queue delays new connections even if it never overflows.
+const LONG_QUEUE: u32 = 64;
+
+/// Observes the listen queue and the connection limiter of the agent's port.
+#[derive(Debug)]
+pub(crate) struct PortLoad {
+    listener: OwnedFd,
+    limiter: ConnectionLimiter,
+    /// Total of dropped packets and of refused and evicted connections at the previous check.
+    losses: u64,
+}
+
+impl PortLoad {
+    pub(crate) fn new(listener: &TcpListener, limiter: ConnectionLimiter) -> io::Result<Self> {
+        Ok(PortLoad { listener: listener.as_fd().try_clone_to_owned()?, limiter, losses: 0 })
+    }
+
+    /// Returns whether the port has turned away a connection since the previous call, or has a long queue now.
+    pub(super) fn check_overload(&mut self) -> bool {
+        // The call fails only for a descriptor that is not a TCP socket.
+        let queue = listen_queue(self.listener.as_fd()).unwrap_or_default();
+        let losses = u64::from(queue.dropped) + self.limiter.refused() + self.limiter.displaced();
+        std::mem::replace(&mut self.losses, losses) != losses || queue.waiting >= LONG_QUEUE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+    use std::time::Duration;
+
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    /// Connects to a port that accepts nothing until the port is overloaded, at most `attempts` times.
+    fn flood(backlog: u32, attempts: u32) -> PortLoad {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("binds");
+        let listener = socket.listen(backlog).expect("listens");
+        let address = listener.local_addr().expect("an address");
+        let mut load = PortLoad::new(&listener, ConnectionLimiter::new(1, false)).expect("a copy");
+        assert!(!load.check_overload());
+        let overloaded = (0..attempts).any(|_| {
+            // A closed connection stays in the queue. The attempt times out if the queue is full.
+            drop(TcpStream::connect_timeout(&address, Duration::from_millis(100)));
+            load.check_overload()
+        });
+        assert!(overloaded);
+        load
+    }
+
+    #[tokio::test]
+    async fn reports_overflow_of_listen_queue_once() {
+        assert!(!flood(1, 8).check_overload());
+    }
+
+    #[tokio::test]
+    async fn reports_long_listen_queue_while_it_lasts() {
+        assert!(flood(4 * LONG_QUEUE, 2 * LONG_QUEUE).check_overload());
+    }
+}
