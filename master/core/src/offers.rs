@@ -164,12 +164,17 @@ impl Master {
 
     /// Removes an offer, recovers its resources and sends RESCIND to its framework.
     pub(crate) fn rescind_offer(&mut self, now: Now, id: &OfferId) {
+        self.rescind_with_filter(now, id, None);
+    }
+
+    /// Rescinds an offer. The framework is not offered the same resources again for the duration `refuse`.
+    fn rescind_with_filter(&mut self, now: Now, id: &OfferId, refuse: Option<Duration>) {
         let Some(offer) = self.take_offer(now, id) else { return };
         self.statistics.offers_rescinded += 1;
         if let Some(counts) = self.statistics.framework(&offer.framework) {
             counts.offers_rescinded.add(1);
         }
-        self.allocator.recover(now, &offer.framework, &offer.agent, &offer.resources, None);
+        self.allocator.recover(now, &offer.framework, &offer.agent, &offer.resources, refuse);
         let stream = self.frameworks.stream_of(&offer.framework);
         let Some(stream) = stream else { return };
         let event = Event {
@@ -247,9 +252,10 @@ impl Master {
         }
     }
 
-    /// Rescinds an offer that was not answered within `--offer-timeout`.
+    /// Rescinds an offer that was not answered within `--offer-timeout`. Without the filter, the framework would get
+    /// the resources back at once for as long as it has the lowest share.
     pub(crate) fn offer_timeout(&mut self, now: Now, id: &OfferId) {
-        self.rescind_offer(now, id);
+        self.rescind_with_filter(now, id, Some(DEFAULT_REFUSE));
     }
 }
 

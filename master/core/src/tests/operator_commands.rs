@@ -607,13 +607,26 @@ fn rescinds_offer_after_timeout() {
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("a rescind");
     assert_eq!(rescinded.offer_id, offers[0].id);
-    assert!(
-        events.iter().any(|e| e.r#type() == event::Type::Offers),
-        "the resources are offered again"
-    );
+    cluster.advance(Duration::from_secs(6));
+    assert!(kinds(&mut cluster, stream).contains(&"OFFERS"), "the resources are offered again");
     let decline = call::Decline { offer_ids: vec![offers[0].id.clone()], filters: None };
     let late = cluster.call(stream, &id, call::Type::Decline, |c| c.decline = Some(decline));
     assert_eq!(late, Ok(Answer::Accepted));
+}
+
+#[test]
+fn expired_offer_goes_to_framework_with_higher_share() {
+    let mut cluster = Cluster::with(|config| config.offer_timeout = Some(Duration::from_secs(30)));
+    let (busy, id) = cluster.framework(framework_info(true));
+    let (_, agent) = cluster.agent("cpus:8;mem:1024");
+    let offers = cluster.take_offers(busy);
+    cluster.launch(busy, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
+    let (silent, _) = cluster.framework(framework_info(true));
+    cluster.advance(Duration::from_secs(29));
+    assert!(!kinds(&mut cluster, busy).contains(&"OFFERS"));
+    cluster.advance(Duration::from_secs(3));
+    assert!(kinds(&mut cluster, silent).contains(&"RESCIND"));
+    assert!(kinds(&mut cluster, busy).contains(&"OFFERS"));
 }
 
 #[test]
