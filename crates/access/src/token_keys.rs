@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::HeaderValue;
-use jsonwebtoken::jwk::JwkSet;
+use jsonwebtoken::jwk::{Jwk, JwkSet, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation, decode, decode_header, get_current_timestamp,
 };
@@ -55,7 +55,7 @@ impl TokenKeys {
         let mut rules = Validation::new(header.alg);
         rules.set_audience(&[AUDIENCE]);
         let is_named = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
-        let keys = self.0.keys.iter().filter(|key| is_named(&key.common.key_id));
+        let keys = self.0.keys.iter().filter(|key| is_named(&key.common.key_id) && may_verify(key));
         // Try each key. The key's type needs no check here, because the JWT library rejects a key that does not match
         // the token's algorithm.
         let mut claims = keys.filter_map(|key| {
@@ -77,6 +77,13 @@ impl TokenKeys {
     }
 }
 
+/// Returns whether the key's `use` and `key_ops`, which are both optional, allow it to verify signatures.
+fn may_verify(key: &Jwk) -> bool {
+    let (key_use, operations) = (&key.common.public_key_use, &key.common.key_operations);
+    matches!(key_use, None | Some(PublicKeyUse::Signature))
+        && operations.as_ref().is_none_or(|all| all.contains(&KeyOperations::Verify))
+}
+
 /// Returns whether the token's header has a `crit` field, or `None` if the header cannot be decoded.
 fn has_critical_extensions(token: &str) -> Option<bool> {
     let header = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
@@ -92,6 +99,27 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn ignores_keys_that_are_not_for_verifying() {
+        let claims = json!({ "sub": "ops", "exp": get_current_timestamp() + 3600 });
+        let signs = EncodingKey::from_secret(b"secret");
+        let token = encode(&Header::new(Algorithm::HS256), &claims, &signs).expect("a token");
+        let shown = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
+        for (mut key, is_used) in [
+            (json!({ "use": "sig" }), true),
+            (json!({ "use": "enc" }), false),
+            (json!({ "use": "other" }), false),
+            (json!({ "key_ops": ["sign", "verify"] }), true),
+            (json!({ "key_ops": ["wrapKey"] }), false),
+            (json!({ "use": "sig", "key_ops": [] }), false),
+        ] {
+            key["kty"] = json!("oct");
+            key["k"] = json!("c2VjcmV0");
+            let set = serde_json::from_value(json!({ "keys": [key] })).expect("a key set");
+            assert_eq!(TokenKeys(Arc::new(set)).principal(&shown).is_some(), is_used, "{key}");
+        }
+    }
 
     #[test]
     fn accepts_tokens_with_good_claims_only() {
