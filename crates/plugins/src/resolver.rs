@@ -15,10 +15,17 @@ use crate::socket;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between attempts to reach the plugin.
 const RETRY: Duration = Duration::from_millis(100);
+/// Maximum length of a secret's name, and of its key. Paths in secret stores are far shorter.
+const NAME_BYTES_MAX: usize = 1024;
 
 /// Failure to resolve a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ResolveError {
+    #[error(
+        "invalid {field}: must have 1 to {NAME_BYTES_MAX} bytes, no control characters and no '..' \
+         component"
+    )]
+    Invalid { field: &'static str },
     #[error("{}", .0.message())]
     Refused(Box<Status>),
     #[error("the secret resolver at {} does not answer", .0.display())]
@@ -41,8 +48,13 @@ impl Resolver {
     /// Returns the value of a secret.
     ///
     /// # Errors
-    /// The plugin returns an error or does not respond in time.
+    /// The name or key is invalid, or the plugin returns an error or does not respond in time.
     pub async fn resolve(&self, request: ResolveRequest) -> Result<Bytes, ResolveError> {
+        validate("name", &request.name)?;
+        // An empty key means that the reference has no key.
+        if !request.key.is_empty() {
+            validate("key", &request.key)?;
+        }
         let asking = async {
             loop {
                 let mut client = SecretResolverClient::new(self.channel.clone());
@@ -61,4 +73,13 @@ impl Resolver {
             Err(_) => Err(ResolveError::Silent(self.socket.clone())),
         }
     }
+}
+
+/// Checks a name or key that a framework chose, because a plugin may build a path or URL from it. A leading `/` is
+/// allowed, because users of Mesos name their secrets `/path/name`.
+fn validate(field: &'static str, value: &str) -> Result<(), ResolveError> {
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&value.len())
+        && !value.contains(char::is_control)
+        && value.split('/').all(|component| component != "..");
+    if is_valid { Ok(()) } else { Err(ResolveError::Invalid { field }) }
 }

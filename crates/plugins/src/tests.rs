@@ -89,6 +89,34 @@ async fn resolver_returns_secret_or_error() {
     assert_eq!(refused.to_string(), "role 'web' has no secret 'other'");
 }
 
+#[tokio::test]
+async fn resolver_sends_only_valid_names_and_keys() {
+    let directory = TempDir::new().expect("a directory");
+    let socket = directory.path().join("resolver");
+    let resolver = Resolver::new(&socket);
+    let (_sender, policies) = watch::channel(String::new());
+    tokio::spawn(async move { plugin::serve(&socket, policies).await });
+    let long = "x".repeat(1025);
+    for (name, key, expected) in [
+        ("/db/pass..word", "", "role 'web' has no secret"),
+        ("db", "user", "role 'web' has no secret"),
+        ("", "", "invalid name"),
+        ("../ops/password", "", "invalid name"),
+        ("db\nops", "", "invalid name"),
+        (long.as_str(), "", "invalid name"),
+        ("db", "a/..", "invalid key"),
+    ] {
+        let request = ResolveRequest {
+            name: name.into(),
+            key: key.into(),
+            role: "web".into(),
+            ..ResolveRequest::default()
+        };
+        let error = resolver.resolve(request).await.expect_err(name).to_string();
+        assert!(error.starts_with(expected), "{name:?} {key:?}: {error}");
+    }
+}
+
 /// A Python script that calls `listen` on the socket passed as stdin.
 const LISTEN: &str = "import socket; socket.socket(fileno=0).listen()";
 
