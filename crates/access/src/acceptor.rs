@@ -40,6 +40,18 @@ pub enum Plaintext {
     Everybody,
 }
 
+/// The identity that a client's certificate proves. The default stands for a client without a certificate.
+#[derive(Debug, Clone, Default)]
+pub struct Certified {
+    /// The certificate's common name.
+    pub principal: Option<Principal>,
+    pub master: Option<MasterCertificate>,
+}
+
+/// Marks a client whose certificate contains the masters' DNS name. The server stores it in each request's extensions.
+#[derive(Debug, Clone, Copy)]
+pub struct MasterCertificate;
+
 /// A plaintext or TLS connection.
 pub type Accepted<S> = Either<S, Box<TlsStream<S>>>;
 
@@ -56,7 +68,7 @@ impl Acceptor {
         Self { plaintext, ..self }
     }
 
-    /// Performs the TLS handshake. Returns the connection and the principal of the client certificate, if any.
+    /// Performs the TLS handshake. Returns the connection and the identity in the client certificate.
     ///
     /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its own stream type
     /// around the socket, below the TLS layer. The handshake already reads through that wrapper.
@@ -67,7 +79,7 @@ impl Acceptor {
         &self,
         stream: TcpStream,
         wrap: impl FnOnce(TcpStream) -> S,
-    ) -> io::Result<(Accepted<S>, Option<Principal>)> {
+    ) -> io::Result<(Accepted<S>, Certified)> {
         let mut first = [HANDSHAKE];
         if stream.peek(&mut first).await? == 1 && first != [HANDSHAKE] {
             let is_allowed = match self.plaintext {
@@ -76,7 +88,7 @@ impl Acceptor {
                 Plaintext::Everybody => true,
             };
             if is_allowed {
-                return Ok((Either::Left(wrap(stream)), None));
+                return Ok((Either::Left(wrap(stream)), Certified::default()));
             }
             // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(PLAIN);
@@ -87,7 +99,9 @@ impl Acceptor {
         let stream = TlsAcceptor::from(server).accept(wrap(stream)).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let principal = shown.and_then(common_name);
-        Ok((Either::Right(Box::new(stream)), principal))
+        let is_master = shown.is_some_and(|shown| self.tls.has_master_name(shown));
+        let certified = Certified { principal, master: is_master.then_some(MasterCertificate) };
+        Ok((Either::Right(Box::new(stream)), certified))
     }
 }
 

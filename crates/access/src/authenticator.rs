@@ -19,8 +19,8 @@ use tonic::Status;
 use crate::audit::truncated;
 use crate::credentials::AuthFailure;
 use crate::{
-    Authenticated, Credential, Credentials, OwnAgentKey, SecretFileError, SocketAddresses,
-    TokenKeys,
+    Authenticated, Certified, Credential, Credentials, MasterCertificate, OwnAgentKey,
+    SecretFileError, SocketAddresses, TokenKeys,
 };
 
 /// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
@@ -47,7 +47,7 @@ pub enum Realm {
     /// Requires authentication. Holds the realm's name, which clients may show to their users.
     Closed(&'static str),
     /// Only for the other masters: the caller must authenticate with this server's own principal, which all masters
-    /// share.
+    /// share. See also [`Authenticator::requiring_master_certificate`].
     Peers,
 }
 
@@ -112,6 +112,7 @@ pub struct Authenticator {
     known: Known,
     /// The server's own principal.
     own: Option<Principal>,
+    requires_master_certificate: bool,
     realm_of: Arc<dyn Fn(&str) -> Realm + Send + Sync>,
 }
 
@@ -130,7 +131,12 @@ impl Authenticator {
         own: Option<Principal>,
         realm_of: impl Fn(&str) -> Realm + Send + Sync + 'static,
     ) -> Self {
-        Self { known, own, realm_of: Arc::new(realm_of) }
+        Self { known, own, requires_master_certificate: false, realm_of: Arc::new(realm_of) }
+    }
+
+    /// Sets whether callers in [`Realm::Peers`] also need a certificate with the masters' DNS name.
+    pub fn requiring_master_certificate(self, is_required: bool) -> Self {
+        Self { requires_master_certificate: is_required, ..self }
     }
 
     /// Adds authentication to all routes of `router`.
@@ -143,12 +149,12 @@ impl Authenticator {
         &self,
         path: &str,
         headers: &HeaderMap,
-        certified: Option<Principal>,
+        certified: Certified,
         address: Option<IpAddr>,
     ) -> Result<Option<Principal>, Refusal> {
         let realm = (self.realm_of)(path);
         if realm == Realm::Elsewhere {
-            return Ok(certified);
+            return Ok(certified.principal);
         }
         let shown = headers.get(AUTHORIZATION);
         // Reject bearer tokens on the endpoints that only other masters may call. Masters never send tokens to each
@@ -167,18 +173,19 @@ impl Authenticator {
             // anonymous.
             Some(Err(AuthFailure::Wrong)) => return Err(Refusal::Unknown(realm)),
             Some(Err(AuthFailure::QueueFull)) => return Err(Refusal::QueueFull),
-            None => certified,
+            None => certified.principal,
         };
+        let lacks_certificate = self.requires_master_certificate && certified.master.is_none();
         match (realm, &principal) {
             (Realm::Closed(_) | Realm::Peers, None) => Err(Refusal::Unknown(realm)),
-            (Realm::Peers, caller) if *caller != self.own => {
+            (Realm::Peers, caller) if *caller != self.own || lacks_certificate => {
                 let path = truncated(path);
                 if crate::may_log_refusal(caller.as_ref().map(|caller| &*caller.0), path.len()) {
                     tracing::warn!(
                         ?caller,
                         path,
                         "rejected a request to an endpoint for masters: the caller does not have \
-                         the masters' principal"
+                         the masters' principal or certificate"
                     );
                 }
                 Err(Refusal::NoPeer)
@@ -211,7 +218,10 @@ async fn pass(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let certified = request.extensions_mut().remove::<Principal>();
+    let certified = Certified {
+        principal: request.extensions_mut().remove::<Principal>(),
+        master: request.extensions_mut().remove::<MasterCertificate>(),
+    };
     let address = request.extensions().get::<SocketAddresses>().map(|ends| ends.peer.ip());
     match authenticator.admit(request.uri().path(), request.headers(), certified, address).await {
         Ok(principal) => {
@@ -264,7 +274,7 @@ impl Refusal {
              its secret by HTTP basic authentication (with mezzo: --credential FILE), a token \
              (--token FILE), or a certificate";
         const NO_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
-             the same principal";
+             the same principal and, with TLS, a certificate with the masters' DNS name";
         const CROWDED: &str = "too many login attempts with different secrets are waiting for this principal; try \
              again in a second, or use a token or a certificate";
         match (self, is_grpc(asked)) {
@@ -376,6 +386,26 @@ mod tests {
                 _ => code.to_string(),
             };
             assert_eq!(said, expected, "{path} {shown:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn peer_needs_master_certificate_if_required() {
+        let authenticator = authenticator().requiring_master_certificate(true);
+        let none = HeaderMap::new();
+        let mut password = HeaderMap::new();
+        password.insert(AUTHORIZATION, Credential::new("m", "y").authorization());
+        for (headers, common_name, master, is_admitted) in [
+            (&none, Some("m"), Some(MasterCertificate), true),
+            (&password, Some("a"), Some(MasterCertificate), true),
+            (&none, Some("a"), Some(MasterCertificate), false),
+            (&none, Some("m"), None, false),
+            (&password, None, None, false),
+        ] {
+            let principal = common_name.map(|name| Principal(name.into()));
+            let certified = Certified { principal, master };
+            let result = authenticator.admit("/peers", headers, certified, None).await;
+            assert_eq!(result.is_ok(), is_admitted, "{common_name:?} {master:?}");
         }
     }
 

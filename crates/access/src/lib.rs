@@ -69,7 +69,7 @@ mod token_keys;
 mod verification_queue;
 
 #[cfg(feature = "server")]
-pub use acceptor::{Accepted, Acceptor, Plaintext};
+pub use acceptor::{Accepted, Acceptor, Certified, MasterCertificate, Plaintext};
 #[cfg(feature = "server")]
 pub use acls::CurrentAcls;
 #[cfg(feature = "server")]

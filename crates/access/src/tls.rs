@@ -130,6 +130,14 @@ impl Tls {
         Arc::clone(&current.1)
     }
 
+    /// Returns whether a certificate contains the name that clients require of masters.
+    #[cfg(feature = "server")]
+    pub(crate) fn has_master_name(&self, certificate: &CertificateDer<'_>) -> bool {
+        let Ok(name) = ServerName::try_from(self.files.master_name.as_str()) else { return false };
+        rustls::server::ParsedCertificate::try_from(certificate)
+            .is_ok_and(|parsed| rustls::client::verify_server_name(&parsed, &name).is_ok())
+    }
+
     /// Returns the name that the server's certificate must contain.
     fn name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {

@@ -4,7 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use mezzo_access::{Acceptor, Identity, IdentityFlags, MASTER_NAME, Principal, ServerKind};
+use mezzo_access::{
+    Acceptor, Certified, Identity, IdentityFlags, MASTER_NAME, Principal, ServerKind,
+};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -64,27 +66,27 @@ fn identity(flags: &IdentityFlags) -> Identity {
 
 /// Connects the client to the server. Returns the principal that the server sees, or the error.
 async fn meet(server: &Acceptor, client: &Identity) -> Result<Option<Principal>, String> {
-    meet_as(ServerKind::Agent, server, client).await
+    meet_as(ServerKind::Agent, server, client).await.map(|certified| certified.principal)
 }
 
-/// Like `meet`, with a client that expects a server of this kind.
+/// Like `meet`, with a client that expects a server of this kind. Returns the whole identity of the client.
 async fn meet_as(
     kind: ServerKind,
     server: &Acceptor,
     client: &Identity,
-) -> Result<Option<Principal>, String> {
+) -> Result<Certified, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("known").to_string();
     let serving = async {
         let (stream, _) = listener.accept().await.expect("a client");
-        let (mut stream, principal) =
+        let (mut stream, certified) =
             server.accept(stream, |socket| socket).await.map_err(|error| error.to_string())?;
         if let Either::Right(encrypted) = &stream {
             assert_ne!(encrypted.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
         }
         stream.write_all(b"hello").await.map_err(|error| error.to_string())?;
         stream.shutdown().await.map_err(|error| error.to_string())?;
-        Ok::<_, String>(principal)
+        Ok::<_, String>(certified)
     };
     let calling = async {
         let stream = TcpStream::connect(&address).await.expect("connects");
@@ -131,6 +133,18 @@ async fn an_agent_cannot_pretend_to_be_a_master() {
     meet_as(ServerKind::Master, &master, &identity(&flags))
         .await
         .expect_err("named otherwise here");
+}
+
+#[tokio::test]
+async fn server_recognizes_master_by_dns_name_only() {
+    let ours = Authority::new("ours");
+    let server = identity(&ours.certify("server", MASTER_NAME, 4000));
+    let server = Acceptor::new(&server).expect("it has a certificate");
+    for (principal, host, is_master) in [("m", MASTER_NAME, true), ("master", "m1.test", false)] {
+        let client = identity(&ours.certify(principal, host, 4000));
+        let certified = meet_as(ServerKind::Master, &server, &client).await.expect("connects");
+        assert_eq!(certified.master.is_some(), is_master, "{principal}");
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use http::{Request, Response};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mezzo_access::{Acceptor, Principal, SocketAddresses, discard, is_grpc};
+use mezzo_access::{Acceptor, Certified, SocketAddresses, discard, is_grpc};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
@@ -50,7 +50,7 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
-/// With an `acceptor`, connections use TLS, and the [`Principal`] of the client certificate is added to each
+/// With an `acceptor`, connections use TLS, and the [`Certified`] identity of the client is added to each
 /// request's extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that
 /// `pages` refuses do not reach the router.
 pub async fn serve(
@@ -112,7 +112,7 @@ pub async fn serve(
             heavy: heavy::Connection::new(admitted.authenticated()),
             slots: ResponseSlots::new(),
             priority: priority.clone(),
-            principal: None,
+            certified: Certified::default(),
             ends: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
@@ -130,8 +130,8 @@ pub async fn serve(
                 () = unread.too_much() => return,
             };
             let stream = match encrypted {
-                Ok((stream, principal)) => {
-                    served.principal = principal;
+                Ok((stream, certified)) => {
+                    served.certified = certified;
                     served.is_encrypted = matches!(stream, Wire::Right(_));
                     stream
                 }
@@ -179,14 +179,16 @@ pub async fn serve(
     }
 }
 
-/// Performs the TLS handshake, if configured. Returns the stream and the principal of the client certificate.
+/// Performs the TLS handshake, if configured. Returns the stream and the identity in the client certificate.
 async fn encrypted(
     acceptor: Option<Acceptor>,
     stream: TcpStream,
     metered: impl FnOnce(TcpStream) -> MeteredSocket,
     limits: Limits,
-) -> io::Result<(Wire, Option<Principal>)> {
-    let Some(acceptor) = acceptor else { return Ok((Wire::Left(metered(stream)), None)) };
+) -> io::Result<(Wire, Certified)> {
+    let Some(acceptor) = acceptor else {
+        return Ok((Wire::Left(metered(stream)), Certified::default()));
+    };
     tokio::time::timeout(limits.head, acceptor.accept(stream, metered)).await?
 }
 
@@ -248,7 +250,7 @@ struct Served {
     heavy: heavy::Connection,
     slots: ResponseSlots,
     priority: Priority,
-    principal: Option<Principal>,
+    certified: Certified,
     ends: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
@@ -278,8 +280,11 @@ impl Served {
         request.extensions_mut().insert(self.admitted.authenticated());
         request.extensions_mut().insert(self.priority);
         request.extensions_mut().insert(AnswerMemory(Arc::clone(&self.unread)));
-        if let Some(principal) = self.principal {
+        if let Some(principal) = self.certified.principal {
             request.extensions_mut().insert(principal);
+        }
+        if let Some(master) = self.certified.master {
+            request.extensions_mut().insert(master);
         }
         if let Some(ends) = self.ends {
             request.extensions_mut().insert(ends);

@@ -150,7 +150,10 @@ impl AccessFlags {
         }
         let known = Known::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let closed = Closed::of(self);
-        let authenticator = Authenticator::new(known, principal, move |path| closed.realm(path));
+        // With `--allow-plaintext`, other masters may not have certificates yet.
+        let requires_tls = acceptor.is_some() && !self.allow_plaintext;
+        let authenticator = Authenticator::new(known, principal, move |path| closed.realm(path))
+            .requiring_master_certificate(requires_tls);
         Ok(Access { authenticator: Some(authenticator), acceptor, identity })
     }
 
