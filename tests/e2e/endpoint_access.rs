@@ -34,6 +34,8 @@ struct Fixture {
     runner: Child,
     /// Ids of two frameworks that the test tears down: one through the v1 API, the other through `/teardown`.
     frameworks: [String; 2],
+    /// Id of the framework that runs the task.
+    task_framework: String,
     task: String,
     agent: String,
 }
@@ -119,6 +121,7 @@ impl Fixture {
             as_ops: ops,
             runner,
             frameworks,
+            task_framework: String::new(),
             task: String::new(),
             agent: String::new(),
         };
@@ -129,11 +132,11 @@ impl Fixture {
             let tasks: serde_json::Value = serde_json::from_str(&tasks).ok()?;
             let task = tasks["tasks"].get(0).filter(|task| task["state"] == "TASK_RUNNING")?;
             let text = |name: &str| task[name].as_str().unwrap_or_default().to_owned();
-            Some((text("id"), text("slave_id")))
+            Some((text("framework_id"), text("id"), text("slave_id")))
         };
         let found =
             fixture.cluster.wait("the task to run", running).expect("the wait should succeed");
-        (fixture.task, fixture.agent) = found;
+        (fixture.task_framework, fixture.task, fixture.agent) = found;
         fixture
     }
 
@@ -384,7 +387,8 @@ fn table(fixture: &Fixture) -> Vec<String> {
     let flags =
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });
-    let kill = v1::master::KillTaskRequest { task_id, ..Default::default() };
+    let framework_id = Some(v1::FrameworkId { value: fixture.task_framework.clone() });
+    let kill = v1::master::KillTaskRequest { framework_id, task_id, kill_policy: None };
     let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
     let explain = v1::master::ExplainRequest { subject: Some(role) };
     let remove = v1::master::RemoveMasterRequest { node_id: 99 };

@@ -56,28 +56,24 @@ impl Master {
         task: &TaskId,
         policy: Option<v1::KillPolicy>,
     ) -> Result<Answer, Refusal> {
-        let mut owners: Vec<FrameworkId> = match framework {
+        let owners: Vec<FrameworkId> = match framework {
             Some(id) => vec![id],
+            // Ignore tasks that this operator may not kill. A denial would reveal the task and its owner, which the
+            // ACLs may hide from the operator.
             None => self
                 .frameworks
                 .iter()
-                .filter(|f| f.tasks().contains(task))
+                .filter(|f| {
+                    f.tasks().contains(task) && f.may_be_ended(&self.acls, principal).is_ok()
+                })
                 .map(|f| f.id().clone())
                 .collect(),
         };
-        if owners.len() > 1 {
-            // Ignore frameworks whose tasks this operator may not kill.
-            let may_end = |id: &FrameworkId| {
-                let owner = self.frameworks.get(id);
-                owner.is_some_and(|f| f.may_be_ended(&self.acls, principal).is_ok())
-            };
-            owners.retain(may_end);
-        }
         let owner = match owners.as_slice() {
             [owner] => owner,
             [] => {
                 return Err(Refusal::NotFound(format!(
-                    "no live task has the id '{task}': `mezzo ps` lists the tasks"
+                    "no live task that you may kill has the id '{task}': `mezzo ps` lists the tasks"
                 )));
             }
             several => {

@@ -175,7 +175,7 @@ fn kill_and_teardown_require_teardown_permission() {
         cluster.input(Input::KillTask {
             request: kill,
             principal: principal.clone(),
-            framework: None,
+            framework: Some((&id).into()),
             task: TaskId::from("t"),
             policy: None,
         });
@@ -185,6 +185,30 @@ fn kill_and_teardown_require_teardown_permission() {
             assert_eq!(forbidden(answer), is_forbidden);
         }
     }
+}
+
+#[test]
+fn kill_without_framework_id_does_not_reveal_forbidden_task() {
+    let mut cluster = cluster();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let (stream, id) = framework(&mut cluster, "ann");
+    cluster.advance(Duration::from_secs(1));
+    let offer = cluster.take_offers(stream).remove(0);
+    let kill = |cluster: &mut Cluster, request, principal: &str| {
+        cluster.input(Input::KillTask {
+            request,
+            principal: Some(principal.to_owned()),
+            framework: None,
+            task: TaskId::from("t"),
+            policy: None,
+        });
+        cluster.replies.remove(&request).expect("answered").map(drop)
+    };
+    let before_launch = kill(&mut cluster, RequestId(0), "bob");
+    assert!(matches!(before_launch, Err(Refusal::NotFound(_))), "{before_launch:?}");
+    cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
+    assert_eq!(kill(&mut cluster, RequestId(1), "bob"), before_launch);
+    assert_eq!(kill(&mut cluster, RequestId(2), "ops"), Ok(()));
 }
 
 #[test]
