@@ -56,8 +56,8 @@ async fn open_or_read_only_path_verifies_no_master() {
 async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    // This address is reserved for documentation (RFC 5737), so no machine has it.
-    let remote = v1::Address { hostname: None, ip: Some("203.0.113.9".to_owned()), port: 5050 };
+    // No machine has a multicast address, and a TCP connection to it fails without sending a packet.
+    let remote = v1::Address { hostname: None, ip: Some("233.252.0.9".to_owned()), port: 5050 };
     let info = v1::MasterInfo { address: Some(remote), ..master(9) };
     let at = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
     let impostor = Announcer::start(at, &info, settings(SESSION));
@@ -83,7 +83,7 @@ async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
             .wait("the agent to look for the leader", has_tried)
             .expect("the wait should succeed");
         let has_logged = |text: &str| cluster.logged(Daemon::Agent, text) > 0;
-        assert_eq!(has_logged("the master at 203.0.113.9:5050"), is_insecure, "{}", cluster.logs());
+        assert_eq!(has_logged("the master at 233.252.0.9:5050"), is_insecure, "{}", cluster.logs());
         assert_eq!(has_logged("may be an impostor"), !is_insecure, "{}", cluster.logs());
     }
 }
