@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::framework::{Probe, task};
 
-/// Task that sends itself 1000 datagrams of 500 bytes and 1 MiB over TCP, one piece at a time. It then tries to bind a
+/// Task that sends itself 1000 UDP datagrams of 500 bytes each, followed by 1 MiB over TCP. It then tries to bind a
 /// port that it was not allocated, and sleeps.
 const TRAFFIC: &str = r#"exec perl -MSocket -e '
     socket(my $datagrams, PF_INET, SOCK_DGRAM, 0) or die $!;

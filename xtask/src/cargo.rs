@@ -78,7 +78,9 @@ pub fn read(mut command: Command) -> Result<String> {
 /// When the path of this executable is unknown.
 pub fn binaries() -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find the path of this executable")?;
-    own.parent().map(Path::to_path_buf).context("this executable has no directory")
+    own.parent()
+        .map(Path::to_path_buf)
+        .context("cannot find the directory that contains this executable")
 }
 
 /// Returns the directory of release binaries.

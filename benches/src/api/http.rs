@@ -126,7 +126,7 @@ pub fn floor(bytes: usize) -> Result<Duration> {
 pub struct Chunks {
     /// Bytes remaining in the current chunk.
     left: usize,
-    /// The partial size line of the next chunk.
+    /// Bytes received so far of the line that states the next chunk's size.
     line: Vec<u8>,
 }
 

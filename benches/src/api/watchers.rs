@@ -102,17 +102,17 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions,
         note: format!(
-            "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile; {} \
-             subscribers, {:.0} tasks/s with {UPDATES_PER_TASK} updates each; median {:.3} ms, longest {:.3} ms; {} \
-             updates were timed by the {decoding} subscribers that decode events; each of these subscribers receives \
-             {:.0} events/s; TASK_RUNNING is not timed, because the agent holds it back until TASK_STARTING is \
-             acknowledged; {:.1} MiB/s to all subscribers; the master's CPU use in cores: {:.2}",
-            size.watchers,
-            (after.ended - before.ended) as f64 / seconds,
+            "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile of {} \
+             samples; median {:.3} ms, longest {:.3} ms; workload: {:.0} tasks/s with {UPDATES_PER_TASK} updates each, \
+             or {:.0} events/s for each of {} subscribers; only {decoding} subscribers take samples; TASK_RUNNING is \
+             not timed, because the agent holds it back until TASK_STARTING is acknowledged; {:.1} MiB/s to all \
+             subscribers; the master's CPU use in cores: {:.2}",
+            lags.len(),
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),
-            lags.len(),
+            (after.ended - before.ended) as f64 / seconds,
             seen.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
+            size.watchers,
             bytes / seconds / 1024.0 / 1024.0,
             spent / seconds,
         ),

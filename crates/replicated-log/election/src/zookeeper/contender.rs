@@ -121,7 +121,7 @@ async fn compete(
                 warn_at = None;
                 let address = awaited.as_ref().and_then(|first| first.address.as_ref());
                 tracing::warn!(
-                    announced = address.map_or("no valid address", Address::as_str),
+                    announced = address.map_or("no valid master address", Address::as_str),
                     "the znode with the lowest number blocks the election; if it does not belong \
                      to a master of this cluster, delete it and put a password into --zk"
                 );

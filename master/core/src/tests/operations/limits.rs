@@ -78,8 +78,7 @@ fn reconciles_a_repeated_operation_once() {
     assert_eq!(rig.reconcile(&[("op", None); 100]).len(), 1);
 }
 
-/// Several limits, including the limit on pending operations, refuse the same operation. Only the message tells them
-/// apart.
+/// Several limits could refuse these operations, so the test checks which limit the error message names.
 #[test]
 fn limits_memory_of_unacknowledged_operations() {
     let flood = |rig: &mut Rig, ids: std::ops::Range<usize>| {
