@@ -271,7 +271,7 @@ impl Cluster {
         let mut agent = self.agent.take().context("the agent is not running")?;
         let end = Instant::now() + patience(PATIENCE_S);
         while Instant::now() < end {
-            if let Some(status) = agent.try_wait().context("cannot wait for the agent")? {
+            if let Some(status) = agent.try_wait().context("cannot get the agent's exit status")? {
                 return Ok(status);
             }
             std::thread::sleep(POLL_INTERVAL);

@@ -178,8 +178,8 @@ impl Files {
     }
 
     /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access it. The check runs even if the
-    /// sandbox is missing, so a denial does not reveal whether the sandbox exists. If the caller may not view the
-    /// sandbox's tasks either, the result is the same as for an unknown executor.
+    /// sandbox is missing, so a denial does not reveal whether the sandbox exists. If the caller may neither
+    /// access the sandbox nor view its tasks, the result is the same as for an unknown executor.
     pub(super) fn find_authorized_run(
         &self,
         caller: &Caller,

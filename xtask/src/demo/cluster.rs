@@ -123,7 +123,7 @@ impl Cluster {
         let at = self.daemons.iter().position(|(name, _)| *name == "agent");
         let (_, mut agent) = self.daemons.remove(at.context("the agent is not running")?);
         agent.kill().context("cannot kill the agent")?;
-        agent.wait().context("cannot wait for the agent")?;
+        agent.wait().context("cannot get the agent's exit status")?;
         Ok(())
     }
 

@@ -79,9 +79,9 @@ impl Announcement {
         self.steps_back = true;
     }
 
-    /// Records that this master became the leader. Clients take the znode with the lowest sequence number for the
-    /// leader, so the following calls to `step` delete all znodes with a lower number than this master's znode, without
-    /// delay.
+    /// Records that this master became the leader. Clients assume that the znode with the lowest sequence number
+    /// belongs to the leader. The next calls to `step` therefore delete all znodes with a lower number than this
+    /// master's znode, without delay.
     pub fn begin_to_lead(&mut self) {
         self.quiet_until_mono_ns = 0;
         self.was_first = false;

@@ -179,7 +179,7 @@ impl Master {
         }
     }
 
-    /// Returns the persistent volumes that tasks on the agent use, without allocation roles.
+    /// Returns the persistent volumes that tasks on the agent use. Clears the allocation role of each returned volume.
     pub(crate) fn used_volumes(&self, agent: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(agent) else { return Resources::default() };
         let tasks = agent.tasks().iter();
