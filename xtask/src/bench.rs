@@ -112,8 +112,10 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
          work. Each round of a run measures both Mezzo and the baseline.\n\
          - *Ratio* is Mezzo's result divided by the baseline's. It is the median over the rounds, so it can differ from\n  \
          the value divided by the baseline.\n\
-         - The unit *x floor* means that the value is itself such a ratio: Mezzo's result divided by the floor's. Lower\n  \
-         is better for times, and higher is better for the rates in `log/depth-…`.\n\
+         - The unit *x floor* means Mezzo's result divided by the floor's. Lower is better for times, and higher is\n  \
+         better for rates.\n\
+         - The CPU time that eBPF adds is calculated for each round, and the value is the median. Subtracting the\n  \
+         two times in the note can therefore give another result.\n\
          - The unit *x* is a slowdown: the time with a feature or an extra load, divided by the time without it.\n\
          - *Class* is the benchmark's Linux CPU scheduling class. *Load* is the machine's one-minute load average when\n  \
          the measurement began, including the benchmark's own work.\n\

@@ -131,8 +131,8 @@ fn declines(
     let times = rounds(fixture, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
-        "one allocation cycle with decline filters, median of {} round{}; after each round the frameworks decline \
-         all offers with filters that do not expire",
+        "one allocation cycle, median of {} round{}; after each round the frameworks decline their offers permanently, \
+         so decline filters accumulate",
         times.len(),
         plural(times.len())
     );
@@ -360,7 +360,7 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             idle = fixture.cycle_now().1;
         }
         let note = format!(
-            "{made} offers made in one allocation cycle over {roles} agents and {roles} roles, each role with a \
+            "one allocation cycle that makes {made} offers, with {roles} agents and {roles} roles that each have a \
              quota; median of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6

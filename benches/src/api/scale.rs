@@ -156,7 +156,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             None,
             format!(
-                "a new framework runs one task of {} s: time from SUBSCRIBE to TASK_FINISHED minus those {0} s, \
+                "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
                  median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
                  simulated agents spread over 99 machines",
                 NEWCOMER_RUNS.min(time / 4).as_secs_f64(),

@@ -121,8 +121,8 @@ fn path_row(
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "median of {reads} reads of {path} ({} bytes) on the cluster of api/state; the first read takes {:.1} ms, \
-             because the master has not cached the encoded data yet",
+            "time to read {path} ({} bytes) from the same cluster as in api/state, median of {reads} reads; the first \
+             read takes {:.1} ms, because the master has not cached the encoded data yet",
             warm.bytes,
             warm.whole.as_secs_f64() * 1e3,
         ),

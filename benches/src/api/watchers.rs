@@ -104,9 +104,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         note: format!(
             "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile of {} \
              samples; median {:.3} ms, longest {:.3} ms; workload: {:.0} tasks/s with {UPDATES_PER_TASK} updates each, \
-             or {:.0} events/s for each of {} subscribers; only {decoding} subscribers take samples; TASK_RUNNING is \
-             not timed, because the agent holds it back until TASK_STARTING is acknowledged; {:.1} MiB/s to all \
-             subscribers; the master's CPU use in cores: {:.2}",
+             or {:.0} events/s for each of {} subscribers; the samples come from {decoding} subscribers and exclude \
+             TASK_RUNNING; {:.1} MiB/s to all subscribers; the master's CPU use in cores: {:.2}",
             lags.len(),
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),

@@ -197,9 +197,8 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         unit: "ms",
         goal: Some(Goal::AtMost(1.0)),
         note: format!(
-            "wall time to read the eBPF counters of {} tasks, median of {} rounds (CPU time: {:.3} ms); baseline: CPU \
-             time to read the cgroup files {} of each task; the ratio compares the two CPU times; unlike the eBPF \
-             counters, these files do not count network traffic, block I/O, ports or execs",
+            "time to read the eBPF counters of {} tasks, median of {} rounds; the ratio compares Mezzo's CPU time \
+             ({:.3} ms) with the baseline, the CPU time to read each task's cgroup files {}",
             groups.len(),
             times.len(),
             median(&ours),

@@ -36,9 +36,9 @@ pub(super) async fn measure(
         goal: Some(Goal::AtMost(2.0)),
         conditions,
         note: format!(
-            "the agent's launch time divided by the floor's, median of {} rounds with one launch each; the agent \
-             takes {:.3} ms from receiving the launch request until it learns that the task's command has been \
-             executed; the floor, a minimal hand-written container, takes {:.3} ms",
+            "the agent's launch time divided by the floor's, median of {} rounds with one launch each; the agent takes \
+             {:.3} ms from the launch request to the start of the task's command; the floor, a minimal hand-written \
+             container, takes {:.3} ms",
             sizes.rounds,
             median(&ours),
             baseline.value,

@@ -40,8 +40,8 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
                 baseline: None,
                 conditions: conditions.clone(),
                 note: format!(
-                    "time from the start of the process until it {what}; the value is the higher of two medians, of \
-                     {} starts each: {:.1} ms with an empty work directory, {:.1} ms on a restart",
+                    "time from the start of the process until it {what}; median of {} starts: {:.1} ms with an empty \
+                     work directory, {:.1} ms on a restart; the value is the slower case",
                     sizes.starts,
                     first.quantile_ms(0.5),
                     again.quantile_ms(0.5),

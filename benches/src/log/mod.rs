@@ -101,7 +101,7 @@ impl Latencies {
 
     fn text(&self) -> String {
         let p99 = Times::from_iter(self.all.iter().copied()).quantile_ms(0.99) * 1e3;
-        format!("{:.0} us, p99 {p99:.0} us", median(&self.medians_us))
+        format!("{:.0} us (p99 {p99:.0} us)", median(&self.medians_us))
     }
 }
 
@@ -140,19 +140,25 @@ fn one_by_one(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}; commit time divided by the floor's, median of {rounds} rounds; each round commits {count} \
-                 entries of {BYTES} bytes, one at a time; time from proposal to commit: Mezzo {ours}; floor {floor}"
+                "{note}; median of {rounds} rounds, each of {count} sequential commits of {BYTES} bytes; Mezzo takes \
+                 {ours}, the floor {floor}"
             ),
         });
     };
-    say("log/commit", 1.3, &ours, &raw, "a single node; floor: append and fdatasync");
+    say(
+        "log/commit",
+        1.3,
+        &ours,
+        &raw,
+        "commit time on a single node, divided by the floor's (append and fdatasync)",
+    );
     say(
         "log/commit-three",
         2.0,
         &ours_of_three,
         &group,
-        "three nodes; floor: three C processes, connected by loopback TCP, that append and sync each entry and wait \
-         for a majority",
+        "commit time on three nodes, divided by the floor's (three C processes that replicate and sync each entry over \
+         loopback TCP)",
     );
     Ok(())
 }
@@ -194,8 +200,9 @@ fn many(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}, {WINDOW} commands of {BYTES} bytes in flight: {:.0} commands/s, median of {bursts} rounds; \
-                 floor: sequential append and fdatasync of one command at a time, {:.0} commands/s",
+                "commit rate divided by the floor's (append and fdatasync of each command); {note}, {WINDOW} commands \
+                 of {BYTES} bytes in flight; median of {bursts} rounds; Mezzo commits {:.0} commands/s, the floor \
+                 {:.0} commands/s",
                 median(rates),
                 median(&raw)
             ),
@@ -222,9 +229,9 @@ fn placements(size: &Size, three: &mut Group, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "task placements per second, over {seconds} s; a placement records which agent runs a task; a master's \
-             state machine accepts the placements, and three nodes commit them; {rate:.0} entries/s, each an ACCEPT \
-             of {TASKS} tasks; {PLACEMENT_WINDOW} entries in flight; excludes the messages to agents and frameworks"
+            "rate at which a master accepts tasks and commits them to a log of three nodes, over {seconds} s; \
+             {rate:.0} log entries/s, each an ACCEPT of {TASKS} tasks; {PLACEMENT_WINDOW} entries in flight; excludes \
+             the messages to agents and frameworks"
         ),
     });
     Ok(())

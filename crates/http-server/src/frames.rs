@@ -215,8 +215,8 @@ where
             this.last.get_or_insert(frame);
         }
         let Some(last) = this.last.take() else { return Poll::Ready(None) };
-        // The body has ended, so pass on the held-back frame. `follow(&[])` stops other requests from reclaiming the
-        // message's memory, or fails if they already have.
+        // The body has ended, so pass on the held-back frame. A stalled upload can be aborted to free memory.
+        // `follow(&[])` fails if that has happened, and otherwise prevents it.
         Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
     }
 

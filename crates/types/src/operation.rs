@@ -88,10 +88,11 @@ impl Conversion {
 }
 
 impl ResourceOperation {
-    /// Converts and validates an operation. Resources may use the `reservations` list or the older `role` field.
+    /// Parses and validates an operation. Resources may use the `reservations` list or the older `role` field.
     ///
     /// # Errors
-    /// The first violated rule. `LAUNCH` and `LAUNCH_GROUP` are errors too, because they do not convert resources.
+    /// Returns the first violated rule. Also fails for `LAUNCH` and `LAUNCH_GROUP`, which change no reservation or
+    /// volume.
     pub fn from_proto(operation: &v1::offer::Operation) -> Result<Self, OperationFault> {
         read::read(operation)
     }

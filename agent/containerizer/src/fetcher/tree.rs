@@ -134,7 +134,7 @@ impl Tree {
             Err(errno) => return Err(fault("open", path, errno)),
         }
         // Part of the path does not exist, so walk it and create each missing directory. Open each prefix from the
-        // sandbox's root: opened from its parent, `RESOLVE_BENEATH` would reject a symbolic link to another part of the
+        // sandbox's root, not from its parent, so that `RESOLVE_BENEATH` allows symbolic links to other parts of the
         // sandbox.
         let mut so_far = PathBuf::new();
         let mut at =
