@@ -110,12 +110,12 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
          - *Value* is Mezzo's result, and *Goal* its target. Some goals are derived from the baseline.\n\
          - *Baseline* is the result of a competitor or of a *floor*, a minimal program that does only the unavoidable\n  \
          work. Each round of a run measures both Mezzo and the baseline.\n\
-         - *Ratio* is Mezzo's result divided by the baseline's. It is the median over the rounds, so it can differ from\n  \
-         the value divided by the baseline.\n\
+         - *Ratio* is Mezzo's result divided by the baseline's. The table shows the median of the rounds' ratios, which\n  \
+         can differ from *Value* divided by *Baseline*.\n\
          - The unit *x floor* means Mezzo's result divided by the floor's. Lower is better for times, and higher is\n  \
          better for rates.\n\
-         - The CPU time that eBPF adds is calculated for each round, and the value is the median. Subtracting the\n  \
-         two times in the note can therefore give another result.\n\
+         - Rows that compare times with and without eBPF show the median of the rounds' differences. Subtracting the\n  \
+         two times in the note can give another result.\n\
          - The unit *x* is a slowdown: the time with a feature or an extra load, divided by the time without it.\n\
          - *Class* is the benchmark's Linux CPU scheduling class. *Load* is the machine's one-minute load average when\n  \
          the measurement began, including the benchmark's own work.\n\

@@ -5,8 +5,8 @@
 
 use crate::syscall::{self, PollFd};
 
-/// Size of the buffer for copying output from the pipes to the log files. Only the pages that are written to cost
-/// memory.
+/// Size of the buffer for copying output from the pipes to the log files. Its pages use no memory until they are
+/// written.
 const BUFFER_SIZE: usize = 16 * 1024;
 /// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
 /// processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum size, 1 MiB.
@@ -27,7 +27,11 @@ impl Output {
     /// Makes the pipes. Returns the errno on failure.
     pub fn open() -> Result<Output, i32> {
         let (stdout, stderr) = (syscall::pipe()?, syscall::pipe()?);
-        Ok(Output { readers: [stdout.0, stderr.0], writers: [stdout.1, stderr.1], is_terminal: false })
+        Ok(Output {
+            readers: [stdout.0, stderr.0],
+            writers: [stdout.1, stderr.1],
+            is_terminal: false,
+        })
     }
 
     /// Creates a pseudo-terminal instead of pipes. All output then goes to the log file of stdout, as with `docker run --tty`.

@@ -149,9 +149,9 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread} %; each \
-             TCP request sorts {} numbers, every eighth also writes to a file, and every 64th starts a process; a \
-             request takes {:.1} us without accounting and {:.1} us with it",
+            "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread} %; the \
+             server sorts {} numbers per TCP request, writes to a file every 8 requests, and starts a process every \
+             64; a request takes {:.1} us without accounting and {:.1} us with it",
             shares.len(),
             4096,
             median(&without) / 1e3,
@@ -197,8 +197,8 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         unit: "ms",
         goal: Some(Goal::AtMost(1.0)),
         note: format!(
-            "time to read the eBPF counters of {} tasks, median of {} rounds; the ratio compares Mezzo's CPU time \
-             ({:.3} ms) with the baseline, the CPU time to read each task's cgroup files {}",
+            "time to read the eBPF counters of {} tasks, median of {} rounds; CPU time {:.3} ms, used for the \
+             ratio; baseline: CPU time to read each task's cgroup files {}",
             groups.len(),
             times.len(),
             median(&ours),

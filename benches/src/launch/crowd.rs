@@ -197,8 +197,8 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         baseline: None,
         conditions,
         note: format!(
-            "{} running tasks, median of {} restarts after `kill -9`: time from the start of the new agent process \
-             until it has recovered all tasks and serves requests; {:.1} ms according to the agent's own metric",
+            "time that a restarted agent needs to recover {} running tasks and serve requests, median of {} restarts \
+             after `kill -9`; {:.1} ms according to the agent's own metric",
             sizes.crowd,
             sizes.recoveries,
             median(&inside)

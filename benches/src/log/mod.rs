@@ -200,7 +200,7 @@ fn many(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "commit rate divided by the floor's (append and fdatasync of each command); {note}, {WINDOW} commands \
+                "commit rate relative to a floor that appends and syncs each command; {note}, {WINDOW} commands \
                  of {BYTES} bytes in flight; median of {bursts} rounds; Mezzo commits {:.0} commands/s, the floor \
                  {:.0} commands/s",
                 median(rates),

@@ -107,7 +107,7 @@ impl Search {
     }
 
     /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_good`), the search
-    /// starts over without a backoff delay. Otherwise the master counts as a candidate that did not respond.
+    /// starts over without a backoff delay. Otherwise it continues as if that leader had never responded.
     pub fn lost(&mut self, was_good: bool) {
         let lost = self.established.take();
         if was_good {

@@ -86,8 +86,8 @@ pub(super) fn agent_resources(resources: &[v1::Resource], measure: Measure) -> R
         return Ok(());
     }
     Err(format!(
-        "the agent's resources with their reservations and volumes would have {bytes} bytes: they may have at most \
-         {AGENT_RESOURCES_BYTES_MAX}; shorten the labels of reservations, or use fewer of them"
+        "the description of the agent's resources, reservations and volumes would take {bytes} bytes: the limit is \
+         {AGENT_RESOURCES_BYTES_MAX}; shorten the reservations' labels, or use fewer reservations"
     ))
 }
 
@@ -109,9 +109,9 @@ fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<()
         }
         if bytes > ROLE_RESOURCES_BYTES_MAX {
             return Err(format!(
-                "the reservations and volumes of the role '{role}' and its subroles would have \
-                 {bytes} bytes on the agent: they may have at most {ROLE_RESOURCES_BYTES_MAX}; \
-                 shorten the labels of reservations, or use fewer of them"
+                "the description of the agent's reservations and volumes for the role '{role}' and \
+                 its subroles would take {bytes} bytes: the limit is {ROLE_RESOURCES_BYTES_MAX}; \
+                 shorten the reservations' labels, or use fewer reservations"
             ));
         }
     }

@@ -54,10 +54,9 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // `out` is the offered plus the allocated resources. Its reservations need not match the agent's total. For
-        // example, a task may have been launched on the result of a RESERVE that then failed. Until the agent rejects
-        // that task, `out` has a reservation that the total never had. So it is enough if the amounts fit and the total
-        // contains the offered resources.
+        // `out` is the offered plus the allocated resources. It can include a reservation that `total` lacks: a task
+        // that was launched on a failed RESERVE holds that reservation until the agent rejects the task. So compare
+        // `out` by quantity only. The offered resources must be part of `total` including their reservations.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());
