@@ -6,7 +6,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::Namespaces;
-use mezzo_agent_sys::{Keep, Parent, bring_loopback_up, execute, fork, fork_beside};
+use mezzo_agent_sys::{
+    Keep, Parent, bring_loopback_up, execute, fork, fork_beside, kill_unless_exec_within,
+};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
@@ -24,6 +26,13 @@ use crate::{file_systems, rootfs, secrets};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
+
+/// Time after which the kernel kills a process that enters a container and has not executed `mezzo-init` yet.
+///
+/// Until its exec, the process holds a copy of the launcher's memory, which is not charged to the task. The task can
+/// stop the process with SIGSTOP, and could otherwise accumulate one copy per check. Entering takes about a
+/// millisecond; the rest is a margin for tasks that are throttled by their CPU limit.
+const ENTER_TIMEOUT_SECONDS: u16 = 5;
 
 /// Launcher state that every child needs.
 #[derive(Debug)]
@@ -191,6 +200,7 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let failed = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
     let entered = || -> Result<i32, Failure> {
+        kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(failed)?;
         join(&plan.cgroup_procs)?;
         // The container's process could exit, and its pid be reused, while its `/proc` directory is read below. That is
         // harmless: `fork_beside` uses the pidfd and would then fail, so data of the wrong process is never used for a
@@ -235,6 +245,10 @@ fn oom_score_of(process: &Path) -> io::Result<u32> {
 /// container's namespaces.
 fn beside(plan: &EnterPlan, environment: &[CString], child_context: &ChildContext) -> i32 {
     let prepared = || {
+        // Start a new timer, because a fork inherits no timers. Do so first: the task can signal this process as soon
+        // as it has the task's user or user namespace.
+        kill_unless_exec_within(ENTER_TIMEOUT_SECONDS)
+            .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))?;
         limit(child_context)?;
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))

@@ -1,6 +1,7 @@
 //! System calls that nix does not offer safely, each behind a safe function.
 //!
 //! - [`fork`], [`Parent`], [`Keep`]: fork of a single-threaded process into new namespaces;
+//! - [`kill_unless_exec_within`]: a time limit for a forked process;
 //! - [`fork_beside`], [`tcp_socket_beside`]: a process, a socket in the namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
@@ -35,6 +36,7 @@ mod file_access;
 mod fork;
 mod inherited;
 mod keyring;
+mod kill_timer;
 mod listen_queue;
 mod memfd;
 mod memory;
@@ -62,6 +64,7 @@ pub use file_access::{FileAccess, with_file_access};
 pub use fork::{Keep, Parent, fork};
 pub use inherited::inherited_descriptors;
 pub use keyring::join_new_session_keyring;
+pub use kill_timer::kill_unless_exec_within;
 pub use listen_queue::{ListenQueue, listen_queue};
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;

@@ -1,11 +1,13 @@
-//! Tests that a task cannot trace or inspect `mezzo-init` and `mezzo-check`, although they run as the task's user.
+//! Tests that a task cannot trace or inspect `mezzo-init` and `mezzo-check`, although they run as the task's user,
+//! and cannot keep a copy of the launcher's memory alive.
 
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Instant;
 
 use crate::enter::{Entered, container, output};
-use crate::fixture::{Fixture, Setup, line};
+use crate::fixture::{Fixture, PATIENCE, Setup, children, line, wait_gone};
 
 /// A Python script that tries several ways to access another process of the same user, such as ptrace. Its arguments
 /// name the processes to attack.
@@ -64,6 +66,31 @@ fn task_cannot_get_into_the_supervisor_of_its_check() {
     let script = "cat /proc/$PPID/comm; exec python3 attack.py $PPID";
     assert_eq!(Entered::run(&fixture, pid, script).expect_ended(), 0);
     assert_eq!(output(&fixture), "mezzo-check\ndone\n");
+}
+
+/// Returns whether the process is a fork of the launcher that was stopped before its exec.
+fn is_stopped_fork(pid: i32) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
+    stat.is_ok_and(|stat| stat.contains("(mezzo-launcher) T "))
+}
+
+#[test]
+fn fork_for_check_is_killed_if_task_stops_it() {
+    let fixture = Fixture::new();
+    let launcher = fixture.launcher_pid();
+    let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
+    fixture.expect_started("c");
+    // The attack is a race, so start checks until the task wins.
+    let end = Instant::now() + PATIENCE;
+    let stopped = loop {
+        Entered::run(&fixture, pid, "true");
+        if let Some(fork) = children(launcher).into_iter().find(|child| is_stopped_fork(*child)) {
+            break fork;
+        }
+        assert!(Instant::now() < end, "the task should have stopped a fork");
+    };
+    wait_gone(stopped);
+    assert!(fixture.state("c").is_some_and(|state| !state.is_ended()));
 }
 
 #[test]
