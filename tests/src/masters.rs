@@ -1,7 +1,7 @@
 //! Runs several master processes on loopback: [`Masters`].
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 use crate::cluster::{binary, http_get};
 use crate::patience::{end_of, first_line, output, patience};
@@ -21,6 +22,7 @@ const PATIENCE_S: u64 = 60;
 pub struct Masters {
     directory: TempDir,
     addresses: Vec<String>,
+    _reserved_ports: Vec<TcpSocket>,
     running: Vec<Option<Child>>,
     /// The binary of each master, if it is not the binary of this build.
     programs: Vec<Option<PathBuf>>,
@@ -28,22 +30,31 @@ pub struct Masters {
     flags: Vec<String>,
 }
 
+/// Binds a free port without listening on it. The kernel then gives the port to no other test, even while its master is
+/// down. The master can still bind the port, because both sockets have `SO_REUSEADDR`.
+fn reserve_port() -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    Ok(socket)
+}
+
 impl Masters {
     /// Chooses addresses and directories for `count` masters without starting them.
     pub fn prepare(count: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-masters-").tempdir();
-        // Bind all ports at the same time, so that they differ.
-        let taken: Vec<TcpListener> =
-            (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<_>>()?;
-        let addresses = taken
+        let reserved_ports =
+            (0..count).map(|_| reserve_port()).collect::<std::io::Result<Vec<_>>>()?;
+        let addresses = reserved_ports
             .iter()
-            .map(|listener| Ok(listener.local_addr()?.to_string()))
+            .map(|socket| Ok(socket.local_addr()?.to_string()))
             .collect::<std::io::Result<_>>()?;
         let running = (0..count).map(|_| None).collect();
         let (directory, programs) = (directory.context("a directory")?, vec![None; count]);
         Ok(Self {
             directory,
             addresses,
+            _reserved_ports: reserved_ports,
             running,
             programs,
             environment: Vec::new(),
