@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as CapabilityType;
 use mezzo_proto::v1::maintenance::{Schedule, Window};
 use mezzo_proto::v1::quota::QuotaConfig;
-use mezzo_proto::v1::scheduler::{call, event};
+use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::{DrainState, TaskState};
 use mezzo_types::Position;
 
