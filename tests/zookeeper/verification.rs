@@ -14,7 +14,7 @@ use crate::{address, announce, is_order, master, settings, until};
 
 const SESSION: Duration = Duration::from_secs(30);
 
-/// Returns the candidates of a client that verifies all masters.
+/// Returns the master addresses that a client would try if it accepted only verified masters.
 async fn verified(url: &str) -> Result<Vec<Address>, DetectError> {
     let strict = DetectorSettings { accepts_unverified: |_| false, ..DetectorSettings::default() };
     Detector::with_settings(url, strict).expect("the URL should be valid").candidates().await

@@ -131,7 +131,7 @@ impl LauncherClient {
     }
 
     /// Works like [`launch`](Self::launch), but does not wait. `done` runs on the reader thread, or immediately
-    /// if the request cannot be sent. The descriptors may be closed when this returns.
+    /// if the request cannot be sent. The caller may close the descriptors as soon as this function returns.
     pub fn launch_then(
         &self,
         mut spec: ProcessSpec,

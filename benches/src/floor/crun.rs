@@ -53,7 +53,7 @@ impl Crun {
         command.args(["--mount", "sh", "-c", SCRIPT, "sh"]).arg(bundle.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start a shell for crun")?;
-        let answers = child.stdout.take().context("the stdout of crun's shell is not piped")?;
+        let answers = child.stdout.take().context("the shell that runs crun has no stdout pipe")?;
         let commands = child.stdin.take();
         Ok(Crun { child, commands, answers: BufReader::new(answers), _bundle: bundle })
     }
@@ -63,15 +63,15 @@ impl Crun {
     /// # Errors
     /// A container failed.
     pub fn run(&mut self, count: usize) -> Result<Duration> {
-        let commands = self.commands.as_mut().context("crun's shell has ended")?;
+        let commands = self.commands.as_mut().context("the shell that runs crun has ended")?;
         let begin = Instant::now();
-        writeln!(commands, "{count}").context("cannot write to crun's shell")?;
+        writeln!(commands, "{count}").context("cannot write to the shell that runs crun")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from crun's shell")?;
+        self.answers.read_line(&mut line).context("cannot read from the shell that runs crun")?;
         let time = begin.elapsed();
         ensure!(
             line.trim() == count.to_string(),
-            "expected {count} successful runs of crun, but its shell printed {line:?}"
+            "expected {count} successful runs of crun, but the shell printed {line:?}"
         );
         Ok(time)
     }

@@ -2,13 +2,13 @@
 //!
 //! Numbers are big-endian. The first byte of a frame is its kind:
 //!
-//! - 1, header: format (1 byte); to, from, term and `conf_index` (8 bytes each); group (16 bytes); then raft's
-//!   `SnapshotMetadata` and each family's name, each prefixed with its length (4 bytes).
-//! - 2, records: for each record, the family's index in the header (1 byte), the key and value lengths (4 bytes
-//!   each), the key and the value.
-//! - 3, end: the number of records (8 bytes), and the SHA-256 of all previous frames, each prefixed with its
-//!   length (8 bytes).
-//! - 4, rest: a continuation of the previous record's value.
+//! - Kind 1 (header): format version (1 byte); recipient id, sender id, term and `conf_index` (8 bytes each); group id
+//!   (16 bytes). Raft's `SnapshotMetadata` and the column family names follow, each prefixed with its length (4 bytes).
+//! - Kind 2 (records): for each record, the index of its column family in the header (1 byte), the key and value
+//!   lengths (4 bytes each), the key and the value.
+//! - Kind 3 (end): the number of records (8 bytes) and a SHA-256 checksum. The checksum covers all previous frames,
+//!   each prefixed with its length (8 bytes).
+//! - Kind 4 (rest): a continuation of the previous record's value.
 
 use prost_raft::Message;
 use raft::eraftpb::SnapshotMetadata;

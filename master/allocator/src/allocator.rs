@@ -86,8 +86,8 @@ pub trait Allocator: Send {
     /// Returns the consumption of a top-level role, including its offers. Empty if the role has no quota.
     fn quota_consumption(&self, role: &str) -> Quantities;
 
-    /// Returns the unallocated resources of all active agents that can meet quota guarantees, because they are neither
-    /// reserved nor revocable.
+    /// Returns the resources that are available for quota guarantees: all resources on active agents that are not
+    /// allocated, reserved or revocable.
     fn quota_headroom(&self) -> Quantities;
 
     /// Returns the unallocated resources of the agent, or `None` if the agent is unknown.

@@ -9,10 +9,10 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Limits how far an unknown agent or framework id may advance the counter from which ids are issued. The master moves
-/// the counter past the number in such an id, so without a limit one forged id could exhaust the counter. The number
-/// must be less than this far ahead of the counter, or below the Unix time in milliseconds ([`number_of_clock`]), from
-/// which the counter restarts after a restore.
+/// Limits how far an unknown agent or framework id may advance the id counter, so that a forged id cannot exhaust it.
+///
+/// The master accepts the id if its number is below `counter + SKIPPED_MAX`. It also accepts a number below the Unix
+/// time in milliseconds ([`number_of_clock`]), because the counter restarts from that time after a restore.
 const SKIPPED_MAX: u64 = 1 << 20;
 
 /// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's

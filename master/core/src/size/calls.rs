@@ -113,8 +113,8 @@ pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> 
         return Ok(());
     }
     Err(format!(
-        "the resources of this call have too many ranges and set items: merging them would take \
-         {visits} steps, but the limit is {VALUES_MAX}; merge resources of the same name, or use \
-         several calls"
+        "the resources of this call have too many ranges and set items: parsing them would take \
+         {visits} steps, but the limit is {VALUES_MAX}; list all ranges or items of a resource in \
+         one entry, or use several calls"
     ))
 }
