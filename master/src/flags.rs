@@ -72,7 +72,7 @@ pub struct Flags {
     pub zk: Option<String>,
 
     /// Trigger of leader elections. With raft, masters campaign as soon as the leader is lost. With zookeeper,
-    /// they follow their order in --zk, as in Mesos. Use the same value on all masters.
+    /// only the master with the oldest ZooKeeper node campaigns, as in Mesos. Use the same value on all masters.
     #[arg(long, value_enum, default_value_t = Election::Raft)]
     #[arg(help_heading = "High availability")]
     pub election: Election,

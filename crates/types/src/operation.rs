@@ -62,7 +62,7 @@ pub enum ResourceOperation {
 pub struct Conversion {
     pub consumed: Resources,
     pub converted: Resources,
-    /// True if the step fails while another copy of `consumed` remains. Each user of a shared volume holds a copy,
+    /// If true, the step requires that no other copy of `consumed` exists. Each user of a shared volume holds a copy,
     /// and the volume cannot be destroyed while it is in use.
     pub last_copy: bool,
 }

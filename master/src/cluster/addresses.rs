@@ -119,9 +119,9 @@ impl Masters {
     pub(crate) fn said(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
-            // A master of Mezzo's first release sends no `MasterRecord`, which decodes as an empty record. Return that
-            // record too: after a downgrade to the first release, it must overwrite the master's newer release and
-            // format in the registry.
+            // A master of Mezzo's first release sends no bytes, and empty input decodes as an empty `MasterRecord`.
+            // Return that record too: if a master was downgraded to the first release, the empty record must replace
+            // the release and format that the registry has stored for that master.
             let said = MasterRecord::decode(&**about).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..said }
         });

@@ -57,7 +57,9 @@ pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(
     if matches!(state, TaskState::TaskStaging | TaskState::TaskUnreachable | TaskState::TaskUnknown)
     {
         let state = state.as_str_name();
-        return Err(format!("Received {state} from executor {executor} which is not allowed"));
+        return Err(format!(
+            "executor {executor} sent {state}, a state that executors may not send"
+        ));
     }
     Ok(())
 }
