@@ -51,9 +51,13 @@ impl View {
         executor: &ExecutorId,
         container: Option<&ContainerId>,
     ) -> Result<(), Denied> {
-        // `user` is `None` if the executor has ended and was evicted from the history of completed executors.
         let user = self.read().user_of(framework, executor, container);
-        caller.check(Action::AccessSandboxes, user.as_deref()).inspect_err(|denied| {
+        let checked = match &user {
+            Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
+            // The executor was evicted from the history, which any framework can cause. It may have run as any user.
+            None => caller.check_all(Action::AccessSandboxes),
+        };
+        checked.inspect_err(|denied| {
             let order = format!("READ sandbox of '{executor}' of framework {framework}");
             Audited::new(caller, order).ended(&Err::<(), _>(denied));
         })
@@ -330,5 +334,16 @@ mod tests {
         for (framework, id) in [("ann", "task-root"), ("bob", "task-bob"), ("ann", "forgotten")] {
             assert!(!has("ann", framework, id) && has("ops", framework, id), "{id}");
         }
+    }
+
+    /// The attack: a framework pushes a root task out of the agent's history, and then reads the task's sandbox.
+    #[test]
+    fn rule_that_denies_one_user_protects_forgotten_sandboxes() {
+        let acls = r#"{"access_sandboxes": [{"principals": {"type": "NONE"}, "users": {"values": ["root"]}}]}"#;
+        let caller = Caller::new(Some(Principal("ann".into())), Arc::new(acls.parse().unwrap()));
+        let may_read =
+            |id: &str| view().check_sandbox(&caller, &"ann".into(), &id.into(), None).is_ok();
+        assert!(may_read("task-ann"));
+        assert!(!may_read("task-root") && !may_read("forgotten"));
     }
 }

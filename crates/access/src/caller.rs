@@ -106,6 +106,14 @@ impl Caller {
     pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), Denied> {
         self.acls.check(self.name(), action, object)
     }
+
+    /// Like [`may_all`](Self::may_all), but explains a denial.
+    ///
+    /// # Errors
+    /// The ACLs could deny the action for some object.
+    pub fn check_all(&self, action: Action) -> Result<(), Denied> {
+        self.acls.check_all(self.name(), action)
+    }
 }
 
 fn forbidden(denied: Denied) -> (StatusCode, String) {

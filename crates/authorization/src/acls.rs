@@ -28,6 +28,13 @@ struct Rule {
     objects: Names,
 }
 
+impl Rule {
+    /// Returns the decision for the requests that match this rule.
+    fn allows(&self) -> bool {
+        self.principals.allow() && self.objects.allow()
+    }
+}
+
 /// Failure to parse ACLs.
 #[derive(Debug, thiserror::Error)]
 pub enum AclsError {
@@ -219,23 +226,36 @@ impl Acls {
             |rule: &&Rule| rule.principals.matches(principal) && rule.objects.matches(object);
         let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_match(rule));
         match found {
-            Some((at, Rule { principals, objects })) => Verdict {
-                is_allowed: principals.allow() && objects.allow(),
-                action,
-                reason: Reason::Rule(at + 1),
-            },
+            Some((at, rule)) => {
+                Verdict { is_allowed: rule.allows(), action, reason: Reason::Rule(at + 1) }
+            }
             None => Verdict { is_allowed: self.permissive, action, reason: Reason::Default },
         }
     }
 
     /// Returns whether `principal` may perform `action` on every object, so that per-object checks can be skipped.
     pub fn allow_all(&self, principal: Option<&str>, action: Action) -> bool {
-        if self.is_administrator(principal) {
-            return true;
+        self.check_all(principal, action).is_ok()
+    }
+
+    /// Like [`allow_all`](Self::allow_all), but explains a denial.
+    ///
+    /// # Errors
+    /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
+    pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), Denied> {
+        // A rule for all objects hides the rules after it.
+        let denial = (self.rules(action).iter().enumerate())
+            .filter(|(_, rule)| rule.principals.matches(principal))
+            .find(|(_, rule)| rule.objects.matches(None) || !rule.allows())
+            .filter(|(_, rule)| !rule.allows());
+        match denial {
+            Some((at, _)) if !self.is_administrator(principal) => Err(Denied {
+                principal: principal.map(str::to_owned),
+                object: None,
+                verdict: Verdict { is_allowed: false, action, reason: Reason::Rule(at + 1) },
+            }),
+            _ => self.check(principal, action, None),
         }
-        let mut about = self.rules(action).iter().filter(|rule| rule.principals.matches(principal));
-        about.all(|rule| rule.principals.allow() && rule.objects.allow())
-            && self.allow(principal, action, None)
     }
 
     fn is_administrator(&self, principal: Option<&str>) -> bool {
@@ -330,6 +350,18 @@ mod tests {
         assert!(acls.allow_all(None, Action::ViewTasks));
         let strict: Acls = r#"{"permissive": false}"#.parse().expect("valid");
         assert!(!strict.allow_all(Some("ops"), Action::ViewTasks));
+    }
+
+    #[test]
+    fn rule_for_all_objects_hides_later_denial() {
+        let acls = acls(
+            r#"{"view_tasks": [
+                {"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
+                {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}]}"#,
+        );
+        assert!(acls.allow_all(Some("ops"), Action::ViewTasks));
+        let denied = acls.check_all(Some("dev"), Action::ViewTasks).expect_err("denied");
+        assert_eq!(denied.verdict.reason, Reason::Rule(2));
     }
 
     #[test]
