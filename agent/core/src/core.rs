@@ -110,6 +110,8 @@ impl Core {
                 self.link_timeout(now);
             } else if let Some(key) = self.executors.pop_timer(due_ns) {
                 self.executor_timeout(now, &key);
+            } else if self.drain.pop_timer(due_ns) {
+                self.destroy_undrained_executors();
             }
         }
         self.updates.handle_timeout(now);
@@ -127,6 +129,7 @@ impl Core {
             self.tasks.next_deadline(),
             self.link.next_deadline(),
             self.executors.next_deadline(),
+            self.drain.next_deadline(),
         ])
     }
 
@@ -169,6 +172,6 @@ impl Core {
     }
 }
 
-fn earliest(deadlines: [Option<u64>; 3]) -> Option<u64> {
+fn earliest<const N: usize>(deadlines: [Option<u64>; N]) -> Option<u64> {
     deadlines.into_iter().flatten().min()
 }

@@ -1,5 +1,8 @@
 //! Draining: the agent kills every task and rejects new tasks.
 //!
+//! The agent shuts an executor down once the executor has no live tasks. If the drain has a maximum grace period, the
+//! agent destroys the remaining executors shortly after that period, because an executor can ignore KILL.
+//!
 //! A drain ends when the master cancels it, or when the agent re-registers and the master does not resend the drain
 //! request. The drain is checkpointed, so it continues if the agent restarts while no master leads.
 
@@ -41,6 +44,9 @@ impl Core {
             }
             let grace = self.drain.limit_grace(self.kill_grace(&key));
             self.kill_task(now, &key, Some(grace), KillCause::Draining);
+        }
+        for key in self.executors.keys() {
+            self.drain_executor_if_idle(now, &key);
         }
     }
 

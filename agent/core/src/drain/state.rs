@@ -10,6 +10,9 @@ use crate::effect::{Change, ViewChange};
 use crate::output::Output;
 use crate::time::duration;
 
+/// Time that an executor has after the drain's maximum grace period to end its tasks and send their terminal updates.
+const REPORTING_TIME: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(crate) struct DrainState {
     active: Option<ActiveDrain>,
@@ -21,6 +24,8 @@ struct ActiveDrain {
     /// Time at which the drain was first requested. After an agent restart, the time at which the drain was restored
     /// from the checkpoint.
     since_unix_ns: i64,
+    /// Monotonic time at which the agent destroys the remaining executors.
+    due_ns: Option<u64>,
 }
 
 impl DrainState {
@@ -33,10 +38,24 @@ impl DrainState {
         self.active.is_some_and(|drain| drain.config.mark_gone())
     }
 
+    /// Returns the drain's maximum grace period.
+    pub(crate) fn max_grace(&self) -> Option<Duration> {
+        self.active?.config.max_grace_period.as_ref().map(duration)
+    }
+
     /// Shortens a grace period to the drain's maximum.
     pub(super) fn limit_grace(&self, grace: Duration) -> Duration {
-        let max = self.active.and_then(|drain| drain.config.max_grace_period);
-        max.map_or(grace, |max| duration(&max).min(grace))
+        self.max_grace().map_or(grace, |max| max.min(grace))
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
+        self.active?.due_ns
+    }
+
+    /// Clears the deadline if it is due by `until_ns`. Returns whether the deadline was due.
+    pub(crate) fn pop_timer(&mut self, until_ns: u64) -> bool {
+        let Some(drain) = &mut self.active else { return false };
+        drain.due_ns.take_if(|due_ns| *due_ns <= until_ns).is_some()
     }
 
     /// Starts a drain, or replaces the configuration of the current drain.
@@ -48,7 +67,12 @@ impl DrainState {
     /// Activates a drain in memory and in the API's view. The caller must make sure that the drain is checkpointed.
     pub(super) fn resume(&mut self, now: Now, config: v1::DrainConfig, output: &mut Output) {
         let since_unix_ns = self.active.map_or(now.unix_ns, |drain| drain.since_unix_ns);
-        self.active = Some(ActiveDrain { config, since_unix_ns });
+        let requested_ns = config
+            .max_grace_period
+            .map(|max| now.plus(duration(&max).saturating_add(REPORTING_TIME)));
+        // Like a repeated kill, a repeated drain can only make the deadline earlier.
+        let due_ns = requested_ns.into_iter().chain(self.next_deadline()).min();
+        self.active = Some(ActiveDrain { config, since_unix_ns, due_ns });
         output.view(ViewChange::Drain(Some((config, since_unix_ns))));
     }
 

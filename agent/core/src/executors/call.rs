@@ -90,6 +90,8 @@ impl Core {
             }
             call::Type::Heartbeat | call::Type::Unknown => {}
         }
+        // The call may have ended the executor's last task. SHUTDOWN follows the acknowledgement of that update.
+        self.drain_executor_if_idle(now, &key);
     }
 
     /// Returns the key of the executor that made the call. Returns `None` for HEARTBEAT, whose framework id and

@@ -73,6 +73,26 @@ impl Core {
         }
     }
 
+    /// Shuts an executor down if the agent is draining and the executor has no live tasks. The grace period is capped
+    /// at the drain's maximum, even if a shutdown is already in progress.
+    pub(crate) fn drain_executor_if_idle(&mut self, now: Now, key: &ExecutorKey) {
+        if !self.drain.is_active() || !self.executors.get(key).is_some_and(Executor::is_idle) {
+            return;
+        }
+        self.shut_down_executor(now, key);
+        if let Some(max) = self.drain.max_grace() {
+            self.executors.update(key, |executor| executor.limit_deadline(now.plus(max)));
+        }
+    }
+
+    /// Destroys the executors that are still running at the drain's deadline.
+    pub(crate) fn destroy_undrained_executors(&mut self) {
+        let message = "The executor did not end the task within the drain's maximum grace period";
+        for key in self.executors.keys() {
+            self.fail_executor(&key, Failure::drained(self.drained_state(&key.0), message));
+        }
+    }
+
     /// Asks an executor to exit, and destroys its container after the grace period.
     pub(crate) fn shut_down_executor(&mut self, now: Now, key: &ExecutorKey) {
         if self.executors.get(key).is_none_or(Executor::is_terminating) {

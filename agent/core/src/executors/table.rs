@@ -30,7 +30,7 @@ impl Executors {
         self.by_key.iter()
     }
 
-    pub(super) fn keys(&self) -> Vec<ExecutorKey> {
+    pub(crate) fn keys(&self) -> Vec<ExecutorKey> {
         self.by_key.keys().cloned().collect()
     }
 

@@ -29,6 +29,11 @@ impl Failure {
         Failure { state: TaskState::TaskFailed, reason, message: message.into() }
     }
 
+    /// Creates a failure with `REASON_AGENT_DRAINING`.
+    pub(crate) fn drained(state: TaskState, message: impl Into<String>) -> Self {
+        Failure { state, reason: Reason::AgentDraining, message: message.into() }
+    }
+
     /// Creates a `TASK_DROPPED`, which becomes `TASK_LOST` unless the framework is partition-aware.
     pub(crate) fn dropped(reason: Reason, message: impl Into<String>) -> Self {
         Failure { state: TaskState::TaskDropped, reason, message: message.into() }

@@ -10,7 +10,7 @@ use mezzo_proto::v1::task_status::Reason;
 use super::{TERM, World, config, framework, grace, task};
 use crate::LinkId;
 
-fn drain(world: &mut World, longest: Option<f64>, mark_gone: bool) {
+pub(super) fn drain(world: &mut World, longest: Option<f64>, mark_gone: bool) {
     let max_grace_period = longest.and_then(|seconds| grace(seconds).grace_period);
     let config = v1::DrainConfig { max_grace_period, mark_gone: Some(mark_gone) };
     world.master(master_to_agent::Message::Drain(Drain { config: Some(config), ended: false }));

@@ -3,6 +3,7 @@
 mod backlog;
 mod calls;
 mod descriptions;
+mod drains;
 mod endings;
 mod kills;
 mod launches;

@@ -15,6 +15,11 @@ impl Executor {
         self.tasks.contains_key(id)
     }
 
+    /// Returns whether the executor has no live tasks.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
     pub(crate) fn task_keys(&self, key: &ExecutorKey) -> impl Iterator<Item = TaskKey> {
         self.tasks.keys().map(|id| (key.0.clone(), id.clone()))
     }
