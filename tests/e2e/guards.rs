@@ -1,11 +1,12 @@
 //! Port and device enforcement, also while the agent is stopped, dead or restarting.
 
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, lchown, symlink};
 use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Daemon, Options};
 use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
@@ -192,6 +193,27 @@ async fn task_opens_only_default_and_allowed_devices() {
         (cluster.logged(Daemon::Agent, "a task was denied access to a device") >= 2).then_some(())
     };
     cluster.wait("the refused devices to be logged", told).expect("the wait should succeed");
+}
+
+#[tokio::test]
+async fn link_of_another_user_in_bpffs_does_not_disable_ebpf() {
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let mut probe = Probe::connect(&cluster).await;
+    let bpffs = cluster.directory().join("shared-bpffs");
+    std::fs::create_dir(&bpffs).expect("the mount point should be created");
+    mount(Some("bpf"), &bpffs, Some("bpf"), MsFlags::empty(), Some("mode=1777"))
+        .expect("the bpffs should be mounted");
+    symlink(cluster.directory(), bpffs.join("mezzo")).expect("the link should be created");
+    lchown(bpffs.join("mezzo"), Some(65_534), None).expect("the owner should change");
+
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.options().agent_flags = vec![format!("--bpffs={}", bpffs.display())];
+    cluster.start_agent().expect("the agent should restart");
+    // A task starts only after the agent has tried to load its eBPF programs.
+    probe.run_on_new_offers("runs", "true").await;
+    let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
+    umount2(&bpffs, MntFlags::MNT_DETACH).expect("the bpffs should be unmounted");
+    assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 1"#), "{}", cluster.logs());
 }
 
 /// If eBPF is unavailable, the agent logs the reason once and still runs tasks. With `--ports-policy=enforce`, which

@@ -13,6 +13,7 @@ use mezzo_types::ContainerId;
 use tokio::sync::watch;
 
 use super::keeper;
+use super::pin_directory;
 use super::table::AccountTable;
 use super::{AccountsOptions, Holder, Refusal};
 use crate::cgroups::{Cgroups, ContainerCgroup};
@@ -343,7 +344,9 @@ impl Accounts {
             ));
             self.stop();
         }
-        if let Err(error) = mezzo_agent_accounting::discard(&settings.pins) {
+        if pin_directory::is_protected(&self.shared.options)
+            && let Err(error) = mezzo_agent_accounting::discard(&settings.pins)
+        {
             let error = mezzo_telemetry::chain(&error).to_string();
             tracing::warn!(error, "could not detach eBPF programs");
         }
@@ -378,6 +381,7 @@ impl Shared {
     pub(super) fn clear_offered_ports(&self) {
         if let Some(settings) = &self.settings
             && settings.offered_ports.is_empty()
+            && pin_directory::is_protected(&self.options)
             && let Err(error) = mezzo_agent_accounting::clear_offered_ports(&settings.pins)
         {
             let error = mezzo_telemetry::chain(&error).to_string();

@@ -4,7 +4,9 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
-use mezzo_agent_accounting::{Accounting, Event, EventKind, Events, OpenError, discard_orphans};
+use mezzo_agent_accounting::{
+    Accounting, Event, EventKind, Events, OpenError, discard_orphans, is_bpffs,
+};
 use mezzo_telemetry::chain;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -12,6 +14,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::handle::{Running, Shared};
 use super::options::ensure_bpffs;
+use super::pin_directory;
 use super::table::{Holder, NotableEvent};
 
 /// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
@@ -91,13 +94,17 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
         return Err("this machine has no cgroup v2 hierarchy".to_owned());
     };
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
-        // Log the failure only at debug level. `Accounting::open` below then fails too, with an error that explains the
-        // cause and the fix.
+        // Log the failure only at debug level. The check below then fails too, with an error that explains the fix.
         tracing::debug!(%error, "could not mount the BPF file system (bpffs)");
     }
     let describe = |error: OpenError| chain(&error).to_string();
-    let orphans = shared.options.agents();
-    if let Err(error) = discard_orphans(&orphans, &settings.pins) {
+    if !is_bpffs(&shared.options.bpffs) {
+        return Err(describe(OpenError::NoBpffs { path: settings.pins.clone() }));
+    }
+    let agents = shared.options.agents();
+    pin_directory::claim(&shared.options)
+        .map_err(|error| format!("could not create {}: {}", agents.display(), chain(&error)))?;
+    if let Err(error) = discard_orphans(&agents, &settings.pins) {
         tracing::warn!(
             error = describe(error),
             "could not detach the eBPF programs that another agent left on this machine; that \

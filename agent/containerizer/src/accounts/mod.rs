@@ -10,6 +10,7 @@
 mod handle;
 mod keeper;
 mod options;
+mod pin_directory;
 mod refusal;
 mod table;
 

@@ -4,8 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use mezzo_access::create_owner_writable;
 use mezzo_agent_accounting::{CAPACITY, is_bpffs, mount_bpffs};
 
+use super::pin_directory::check_bpffs;
 use crate::host::directory_lock::lock_directory;
 
 /// Settings of [`Accounts`](super::Accounts).
@@ -56,9 +58,9 @@ impl AccountsOptions {
     }
 }
 
-/// Maximum time to wait for the lock on the bpffs mount point, which an agent holds while it mounts the bpffs. The wait
-/// is limited because any local user can take that lock and keep it.
-const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time to wait for the lock on the bpffs mount point, which an agent holds while it mounts the bpffs or
+/// replaces an entry. The wait is limited because any local user can take that lock and keep it.
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two agents that mount
 /// concurrently would hide each other's pins.
@@ -66,8 +68,8 @@ pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
     if is_bpffs(bpffs) {
         return Ok(());
     }
-    std::fs::create_dir_all(bpffs)?;
-    let _turn = lock_directory(bpffs, MOUNT_LOCK_TIMEOUT)?;
+    check_bpffs(bpffs, create_owner_writable).map_err(io::Error::other)?;
+    let _turn = lock_directory(bpffs, LOCK_TIMEOUT)?;
     if is_bpffs(bpffs) {
         return Ok(());
     }
