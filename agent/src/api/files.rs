@@ -198,7 +198,7 @@ impl Files {
         if self.view.seen_by(caller).sees_tasks_of(framework, denied.object.as_deref()) {
             return Err(denied);
         }
-        caller.check(Action::AccessSandboxes, None).map(|()| None)
+        caller.check_all(Action::AccessSandboxes).map(|()| None)
     }
 
     /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
