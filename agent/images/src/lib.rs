@@ -30,7 +30,7 @@
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
-//! - Sources: `registry`, `local`.
+//! - Sources: `registry`, `local`, `lookups` (of host names).
 //! - Work: `pull`, `unpack`, `store`.
 
 mod budget;
@@ -40,6 +40,7 @@ mod image;
 mod image_config;
 mod images;
 mod local;
+mod lookups;
 mod manifest;
 mod pull;
 mod reference;
@@ -54,6 +55,7 @@ pub use image::Image;
 pub use image_config::ImageConfig;
 pub use images::Images;
 pub use local::LocalError;
+pub use lookups::{LookupLimits, NameResolver};
 pub use manifest::ManifestError;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};

@@ -10,6 +10,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use mezzo_agent_images::{LookupLimits, NameResolver};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use tokio::runtime::{Builder, Runtime};
@@ -25,6 +26,9 @@ const REDIRECTS_MAX: u32 = 10;
 
 /// Interval at which a wait for the server checks whether the fetch was cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(250);
+
+/// The limits on name lookups. All fetches share them, because a lookup can outlive its fetch.
+static LOOKUPS: LazyLock<LookupLimits> = LazyLock::new(LookupLimits::default);
 
 /// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
 pub(super) struct WebAnswer<'a> {
@@ -43,6 +47,7 @@ impl<'a> WebAnswer<'a> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
         let request = async { client()?.get(url).send().await.map_err(fault) };
+        let request = LOOKUPS.run(context.principal, request);
         let response = match runtime.block_on(with_stall_timeout(context, request)) {
             Ok(response) if response.status().is_success() => Ok(response),
             Ok(response) => Err(FetchFault::Status { status: response.status().as_u16() }),
@@ -104,6 +109,7 @@ fn client() -> Result<&'static Client, FetchFault> {
         let _ = ring::default_provider().install_default();
         let builder = || {
             Client::builder()
+                .dns_resolver(NameResolver)
                 .redirect(Policy::limited(REDIRECTS_MAX as usize))
                 // Send no `Referer` header: it would reveal the original URL, which may contain a token, to the target
                 // of a redirect.

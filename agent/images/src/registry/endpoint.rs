@@ -15,6 +15,7 @@ use super::credentials::Keychain;
 use super::hosts::{Capability, HostSettings, is_loopback};
 use super::login::Session;
 use super::{HostsError, RegistryFault};
+use crate::lookups::NameResolver;
 
 /// Maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 10;
@@ -45,6 +46,7 @@ impl Endpoint {
         let _ = ring::default_provider().install_default();
         let builder = || {
             let mut builder = Client::builder()
+                .dns_resolver(NameResolver)
                 .redirect(Policy::none())
                 .connect_timeout(stall_timeout)
                 .read_timeout(stall_timeout)

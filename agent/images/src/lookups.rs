@@ -1,0 +1,79 @@
+//! Limits the threads that look up host names for image pulls and file downloads.
+//!
+//! `getaddrinfo` cannot be interrupted, so its thread outlives a cancelled request. Without a limit, a framework could
+//! use up the agent's threads by launching and killing tasks that name a host whose name server does not answer.
+
+use std::net::ToSocketAddrs;
+
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::sync::Semaphore;
+
+use crate::sync::{WeakMap, blocking, with_permit};
+
+/// Maximum number of requests of one principal that wait for a response or have left a lookup behind. The value is
+/// twice the number of fetches that a principal may run, so only cancelled requests can make a request wait.
+const REQUESTS_PER_PRINCIPAL: usize = 64;
+
+/// The system's resolver for host names. A lookup holds the permit of the enclosing image pull, or of the enclosing
+/// [`LookupLimits::run`], until its thread is free again.
+pub struct NameResolver;
+
+impl Resolve for NameResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        // The HTTP client replaces port 0 with the port of the URL.
+        let lookup = blocking(move || (name.as_str(), 0_u16).to_socket_addrs());
+        Box::pin(async move {
+            let addresses: Addrs = Box::new(lookup.await?);
+            Ok(addresses)
+        })
+    }
+}
+
+/// Limits the lookups of each principal's file downloads. Image pulls have their own limit.
+#[derive(Default)]
+pub struct LookupLimits(WeakMap<Option<String>, Semaphore>);
+
+impl LookupLimits {
+    /// Waits until `principal` is below its limit, and then runs `request`, whose client must use [`NameResolver`].
+    pub async fn run<F: Future>(&self, principal: Option<&str>, request: F) -> F::Output {
+        let create = || Semaphore::new(REQUESTS_PER_PRINCIPAL);
+        let permits = self.0.share(principal.map(str::to_owned), |_| true, create);
+        match permits.acquire_owned().await {
+            Ok(permit) => with_permit(permit, request).await,
+            // This cannot happen: the semaphore is never closed.
+            Err(_) => request.await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+    use std::sync::mpsc;
+
+    use futures::FutureExt;
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    async fn resolves_localhost() -> bool {
+        NameResolver.resolve("localhost".parse().unwrap()).await.is_ok()
+    }
+
+    #[test]
+    fn lookups_of_cancelled_requests_delay_only_their_principal() {
+        let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let _context = runtime.enter();
+        // Occupy the only blocking thread, so that no lookup can end.
+        let (release, released) = mpsc::channel::<()>();
+        runtime.spawn_blocking(move || released.recv().is_ok());
+        let limits = LookupLimits::default();
+        for _ in 0..REQUESTS_PER_PRINCIPAL {
+            assert_eq!(limits.run(Some("a"), resolves_localhost()).now_or_never(), None);
+        }
+        assert_eq!(limits.run(Some("a"), ready(())).now_or_never(), None);
+        assert_eq!(limits.run(Some("b"), ready(())).now_or_never(), Some(()));
+        drop(release);
+        assert!(runtime.block_on(limits.run(Some("a"), resolves_localhost())));
+    }
+}
