@@ -570,3 +570,12 @@ fn ends_a_download_that_is_slower_than_the_minimum_speed() {
         assert!(refused.contains(sentence), "{refused}");
     }
 }
+
+#[test]
+fn ends_a_download_that_gets_only_interim_responses() {
+    let place = Fixture::with(Limits { stall: Duration::from_secs(1), ..Limits::default() });
+    let server =
+        serve(|_, stream| while stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").is_ok() {});
+    let refused = place.refuse(uri(&format!("{server}/x")));
+    assert!(refused.contains("the server did not answer within 1 seconds"), "{refused}");
+}
