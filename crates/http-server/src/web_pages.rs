@@ -46,8 +46,8 @@ pub enum PageRefusal {
     )]
     UnknownHost(String),
     #[error(
-        "refused a cross-site request: a web page of another site sent it; call this server from \
-         its own pages or from a program that is not a browser"
+        "refused a cross-site request: a web page of another site may have sent it; call this \
+         server from its own pages or from a program that is not a browser"
     )]
     OtherSite,
     #[error(
@@ -89,12 +89,11 @@ impl PageRules {
             return Err(PageRefusal::Jsonp);
         }
         let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
-            // Refuse a prefetch that has side effects. A page can make the browser prefetch a URL, and the request
-            // then looks as if the user had entered the URL.
-            _ if headers.contains_key("sec-purpose") && changes_by_get(request) => false,
-            // Accept `none`, which means that the user entered the URL. Refuse `same-site`, which includes pages on
-            // other ports of this host, because a task may serve those.
-            (Some(site), _) => site == "same-origin" || site == "none",
+            // `none` means that the user entered the URL, or that the browser prefetches it. The user may also have
+            // opened an attacker's link from an email and been redirected, so refuse a GET with side effects.
+            (Some(site), _) if site == "none" => !changes_by_get(request),
+            // Refuse `same-site`, which includes pages on other ports of this host, because a task may serve those.
+            (Some(site), _) => site == "same-origin",
             // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare `Origin` instead.
             (None, Some(origin)) => named().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
@@ -109,16 +108,13 @@ impl PageRules {
                 !(is_browser(headers) && (changes_by_get(request) || is_disguised()))
             }
         };
-        let is_get = request.method() == Method::GET;
+        let is_read = request.method() == Method::GET && !changes_by_get(request);
         // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
         // cannot read it.
         let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
-        let is_link = is_get
-            && has("sec-fetch-mode", "navigate")
-            && has("sec-fetch-dest", "document")
-            && !changes_by_get(request);
-        // JSONP requests are allowed from any site, because that is the purpose of `--jsonp`.
-        if is_own || is_link || (is_script && is_get) {
+        let is_link = has("sec-fetch-mode", "navigate") && has("sec-fetch-dest", "document");
+        // Any site may read with JSONP, because that is the purpose of `--jsonp`.
+        if is_own || (is_read && (is_link || is_script)) {
             Ok(())
         } else {
             Err(PageRefusal::OtherSite)
@@ -295,6 +291,21 @@ mod tests {
             decide("POST /quota\nOrigin: http://a", false, true),
             Err(PageRefusal::OtherSite)
         );
+    }
+
+    #[test]
+    fn refuses_log_level_change_from_browser_unless_same_origin() {
+        for (query, header, is_answered) in [
+            ("", "Sec-Fetch-Site: none", true),
+            ("?level=3", "Sec-Fetch-Site: none", false),
+            ("?level=3&jsonp=f", "Sec-Fetch-Site: cross-site", false),
+            ("?level=3", "Sec-Fetch-Site: same-origin", true),
+            // Node.js is not a browser, but its `fetch` sends this header.
+            ("?level=3", "Sec-Fetch-Mode: cors", true),
+        ] {
+            let request = format!("GET /logging/toggle{query}\nHost: localhost\n{header}");
+            assert_eq!(decide(&request, true, false).is_ok(), is_answered, "{request}");
+        }
     }
 
     /// If browsers could reach the daemon at an address such as `0.0.0.0`, a web page could load a `/files` URL as an
