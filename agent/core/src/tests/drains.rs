@@ -66,6 +66,22 @@ fn drain_caps_grace_period() {
 }
 
 #[test]
+fn repeated_drain_shortens_endless_grace_period() {
+    let mut world = World::registered();
+    let mut info = task("t");
+    info.kill_policy = Some(grace(1e9));
+    world.run(&info, framework(&[]));
+    let container = world.container_of("t");
+    world.started(&container);
+    drain(&mut world, None, false);
+    world.pass(30.0);
+    assert!(!world.transcript().contains("destroy"));
+    drain(&mut world, Some(1.0), false);
+    world.pass(1.0);
+    assert!(world.transcript().contains("destroy"));
+}
+
+#[test]
 fn kill_in_progress_becomes_part_of_drain() {
     let mut world = World::registered();
     let container = world.running("t");

@@ -78,7 +78,8 @@ impl Master {
         if agent.is_draining() {
             return Err(Refusal::BadRequest(format!(
                 "agent '{id}' is still in the DRAINING state: wait until it is DRAINED before \
-                 reactivating it; `mezzo agents` shows the state"
+                 reactivating it; `mezzo agents` shows the state; if tasks do not end, shorten \
+                 the drain with `mezzo drain {id} --max-grace 10s`"
             )));
         }
         let was_drained = agent.drain.is_some();

@@ -311,11 +311,9 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     let [(ToAgent::Drain(message), after)] = ordered.as_slice() else { panic!("{ordered:?}") };
     assert_eq!((message.ended, *after), (false, Position(cluster.log.len() as u64)));
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
-    refused(
-        &mut cluster,
-        OperatorCommand::Reactivate(agent.as_str().into()),
-        "still in the DRAINING state",
-    );
+    for text in ["still in the DRAINING state", "--max-grace"] {
+        refused(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()), text);
+    }
     cluster.update(link, &id, "t", TaskState::TaskKilled, 1);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
     cluster.acknowledge(stream, &id, &agent, "t", 1);
