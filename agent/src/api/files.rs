@@ -237,7 +237,7 @@ impl Files {
 
 /// Returns the error for a request without a framework id whose task is unknown, or hidden from the caller.
 fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
-    let Err(denied) = caller.check(Action::AccessSandboxes, None) else {
+    let Err(denied) = caller.check_all(Action::AccessSandboxes) else {
         return FileError::NoTask { task: task.clone() };
     };
     Audited::new(caller, format!("READ sandbox of '{task}'")).ended(&Err::<(), _>(&denied));
@@ -547,6 +547,18 @@ mod tests {
         }
         let shows_bob = errors(&fixture, &format!(r#"{{"access_sandboxes": {rules}}}"#)).await;
         assert!(shows_bob[0].contains("with users 'bob'"), "{shows_bob:?}");
+    }
+
+    #[tokio::test]
+    async fn unknown_task_requires_access_to_all_sandboxes() {
+        let acls = r#"{"access_sandboxes": [{"principals": {"type": "NONE"}, "users": {"values": ["bob"]}}]}"#;
+        let caller = Caller::new(None, Arc::new(acls.parse().unwrap()));
+        let fixture = Fixture::new();
+        let without_framework = ReadFileRequest { framework_id: None, ..request("stdout") };
+        for request in [request("stdout"), without_framework] {
+            let error = fixture.files.read(&caller, request).await.unwrap_err();
+            assert!(matches!(error, FileError::Denied(_)), "{error}");
+        }
     }
 
     /// Simulates an attack: a user launches a task with the id of an earlier task that ran as root, and then tries to
