@@ -27,6 +27,23 @@ pub(crate) fn put_principal(
     Ok(())
 }
 
+/// Checks whether the operator `principal` may kill the tasks of `framework`, which is `None` if the framework is
+/// unknown. An operator that may neither end nor view the framework gets the same denial as for an unknown framework.
+pub(crate) fn may_kill_tasks(
+    acls: &Acls,
+    principal: Option<&str>,
+    framework: Option<&Framework>,
+) -> Result<(), Denied> {
+    if let Some(framework) = framework {
+        let checked = framework.may_be_ended(acls, principal);
+        let user = framework.info().user.as_str();
+        if checked.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
+            return checked;
+        }
+    }
+    acls.check_all(principal, Action::TeardownFrameworks)
+}
+
 impl Framework {
     /// Returns the principal for ACL checks: the authenticated principal, or else the claimed principal.
     pub(crate) fn acl_principal(&self) -> Option<&str> {

@@ -25,6 +25,7 @@ pub(crate) use self::masters::Masters;
 pub use self::masters::{FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, TooNew, check_known};
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;
+use crate::authorization::may_kill_tasks;
 use crate::effect::{Answer, Refusal};
 use crate::input::RequestId;
 use crate::master::Master;
@@ -85,13 +86,13 @@ impl Master {
             }
         };
         let known = self.frameworks.get(owner);
-        let found = known.and_then(|known| Some((known, known.tasks().get(task)?)));
-        let Some((known, found)) = found else {
+        // Authorize before looking up the task, so that a denial does not reveal whether the task exists.
+        may_kill_tasks(&self.acls, principal, known)?;
+        let Some(found) = known.and_then(|known| known.tasks().get(task)) else {
             return Err(Refusal::NotFound(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
             )));
         };
-        known.may_be_ended(&self.acls, principal)?;
         let agent = found.agent.clone();
         self.request_kill(owner, task, policy);
         Ok(Answer::Killing { framework: owner.clone(), agent })

@@ -212,6 +212,32 @@ fn kill_without_framework_id_does_not_reveal_forbidden_task() {
 }
 
 #[test]
+fn kill_with_framework_id_does_not_reveal_hidden_task() {
+    let mut cluster = cluster();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let (stream, id) = framework(&mut cluster, "ann");
+    cluster.advance(Duration::from_secs(1));
+    let offer = cluster.take_offers(stream).remove(0);
+    cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
+    let acls = r#"{"permissive": false,
+        "view_frameworks": [{"principals": {"values": ["viewer"]}, "users": {"type": "ANY"}}]}"#;
+    cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
+    let mut kill = |principal: &str, framework: &str, task: &str| {
+        cluster.input(Input::KillTask {
+            request: RequestId(0),
+            principal: Some(principal.to_owned()),
+            framework: Some(framework.into()),
+            task: TaskId::from(task),
+            policy: None,
+        });
+        cluster.replies.remove(&RequestId(0)).expect("answered").map(drop).expect_err("denied")
+    };
+    assert_eq!(kill("viewer", &id.value, "t"), kill("viewer", &id.value, "unknown"));
+    assert_eq!(kill("bob", &id.value, "t"), kill("bob", &id.value, "unknown"));
+    assert_eq!(kill("bob", &id.value, "t"), kill("bob", "unknown", "t"));
+}
+
+#[test]
 fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
     let operation = |kind: v1::offer::operation::Type, role: &str, by: &str| {
         let reservation = v1::resource::ReservationInfo {
