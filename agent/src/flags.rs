@@ -467,8 +467,13 @@ impl Flags {
         self.pages.rules(self.ip, self.hostname.as_deref())
     }
 
+    /// Reads the `--master` file, and returns its path if the file contains a ZooKeeper password.
+    pub(crate) fn master_password_file(&self) -> Option<PathBuf> {
+        ZooKeeperUrl::of_flag(&self.master).ok()?.password_file(&self.master)
+    }
+
     /// Returns the paths of keys, credentials and secrets, which must be hidden from tasks.
-    pub(crate) fn secret_paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn secret_paths(&self, master_password_file: Option<PathBuf>) -> Vec<PathBuf> {
         let IdentityFlags { credential, token, tls_key, .. } = &self.identity;
         let AccessFlags { http_credentials, jwt_keys, jwt_secret_key, .. } = &self.access;
         let all =
@@ -485,7 +490,7 @@ impl Flags {
             .map(|path| plugin_socket(&path).map_or(path, of_plugin))
             .chain(authorizer.map(of_plugin))
             // A `--master` file without a password stays visible, because tasks may use it to find the masters.
-            .chain(ZooKeeperUrl::password_file(&self.master));
+            .chain(master_password_file);
         paths.filter_map(|path| std::path::absolute(path).ok()).collect()
     }
 
@@ -687,7 +692,7 @@ mod tests {
         let Line { flags } = clap::Parser::parse_from(["agent", master.as_str()]);
         let is_hidden = |content: &str| {
             std::fs::write(file.path(), content).expect("is written");
-            flags.secret_paths().iter().any(|path| path == file.path())
+            flags.secret_paths(flags.master_password_file()).iter().any(|path| path == file.path())
         };
         assert!(is_hidden("zk://me:pw@a/m\n"));
         assert!(!is_hidden("zk://a/m"));

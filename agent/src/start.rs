@@ -30,7 +30,6 @@ use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
 };
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics};
 use mezzo_types::{
@@ -191,6 +190,7 @@ struct Prepared {
     clock: Clock,
     access: Access,
     masters: Masters,
+    master_password_file: Option<PathBuf>,
     work_dir: PathBuf,
     runtime_dir: PathBuf,
     launcher: PathBuf,
@@ -227,8 +227,9 @@ impl Prepared {
         let access = access.map_err(AgentError::Access)?;
         let masters = Masters::parse(&flags.master, identity, flags.peer_timeout, flags.insecure)
             .map_err(AgentError::Master)?;
-        if let Some(path) = ZooKeeperUrl::password_file(&flags.master) {
-            warn_unless_private(&path);
+        let master_password_file = flags.master_password_file();
+        if let Some(path) = &master_password_file {
+            warn_unless_private(path);
         }
         let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher(flags.launcher.as_deref())?;
@@ -282,6 +283,7 @@ impl Prepared {
             clock,
             access,
             masters,
+            master_password_file,
             work_dir,
             runtime_dir,
             launcher,
@@ -300,6 +302,7 @@ impl Prepared {
         let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
             .map_err(AgentError::OfferedPorts)?;
         let own_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
+        let secret_paths = flags.secret_paths(self.master_password_file.clone());
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
             isolation: flags.isolation.clone(),
@@ -314,7 +317,7 @@ impl Prepared {
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executors(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
-            hidden: own_files.into_iter().chain(flags.secret_paths()).collect(),
+            hidden: own_files.into_iter().chain(secret_paths).collect(),
             // The agent has raised its own open file limit for its connections; tasks get the original limit.
             open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),

@@ -275,7 +275,7 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
         };
     };
     let url = ZooKeeperUrl::of_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
-    if let Some(path) = ZooKeeperUrl::password_file(text) {
+    if let Some(path) = url.password_file(text) {
         warn_unless_private(&path);
     }
     if url.user().is_none() && !is_encrypted {

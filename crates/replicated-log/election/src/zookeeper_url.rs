@@ -72,10 +72,10 @@ impl ZooKeeperUrl {
         Self::parse(&text).map_err(ZooKeeperFlagError::Url)
     }
 
-    /// Returns the path in a flag of the form `file:///path`, if that file contains a URL with a password.
-    pub fn password_file(flag: &str) -> Option<PathBuf> {
-        let path = flag.trim().strip_prefix("file://")?;
-        Self::of_flag(flag).ok()?.credentials.map(|_| PathBuf::from(path))
+    /// Returns the file that holds this URL's password. `flag` is the text that was passed to [`Self::of_flag`].
+    /// Returns `None` if the URL has no password or did not come from a file.
+    pub fn password_file(&self, flag: &str) -> Option<PathBuf> {
+        self.credentials.as_ref().and(flag.trim().strip_prefix("file://")).map(PathBuf::from)
     }
 
     /// Parses a URL. The default port is 2181. As in Mesos, the path must not be the root, and the user and
