@@ -23,7 +23,6 @@ mod user_namespace;
 mod visibility;
 
 use std::error::Error;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
@@ -98,30 +97,15 @@ impl From<JoinError> for LaunchError {
     }
 }
 
-/// Cancels one launch, whether the launch is in a blocking call or waiting asynchronously.
-#[derive(Debug, Default)]
-pub(crate) struct Cancellation {
-    flag: Arc<AtomicBool>,
-    token: CancellationToken,
-}
-
-impl Cancellation {
-    pub(crate) fn cancel(&self) {
-        self.flag.store(true, Ordering::Relaxed);
-        self.token.cancel();
-    }
-
-    pub(crate) fn is_cancelled(&self) -> bool {
-        self.flag.load(Ordering::Relaxed)
-    }
-
-    /// Runs `future` until it ends or the launch is cancelled.
-    async fn guard<T>(&self, future: impl Future<Output = T>) -> Result<T, LaunchError> {
-        tokio::select! {
-            biased;
-            () = self.token.cancelled() => Err(LaunchError::cancelled()),
-            output = future => Ok(output),
-        }
+/// Runs `future` until it ends or the launch is cancelled.
+async fn guard<T>(
+    cancellation: &CancellationToken,
+    future: impl Future<Output = T>,
+) -> Result<T, LaunchError> {
+    tokio::select! {
+        biased;
+        () = cancellation.cancelled() => Err(LaunchError::cancelled()),
+        output = future => Ok(output),
     }
 }
 
@@ -130,25 +114,25 @@ impl Cancellation {
 pub(crate) async fn launch(
     shared: Arc<Shared>,
     spec: ContainerSpec,
-    cancellation: Arc<Cancellation>,
+    cancellation: CancellationToken,
 ) -> Result<Weak<LauncherClient>, LaunchError> {
     let spec = Arc::new(spec);
     let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
-    let images = cancellation.guard(pull::pull_images(&shared, &spec, &request)).await??;
+    let images = guard(&cancellation, pull::pull_images(&shared, &spec, &request)).await??;
     let launch = Arc::new(Launch { request, images });
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
-    cancellation.guard(shared.gpus().turn(&spec.container_id)).await?;
+    guard(&cancellation, shared.gpus().turn(&spec.container_id)).await?;
 
     let limits = &shared.launch_limits;
     let context =
-        || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), Arc::clone(&cancellation));
+        || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), cancellation.clone());
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
     let mut prepared = None;
     if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
         let turn = limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
-        let _turn = cancellation.guard(turn).await?;
+        let _turn = guard(&cancellation, turn).await?;
         let (shared, spec, launch, cancellation) = context();
         let prepare = move || prepare::prepare(&shared, &spec, &launch, &cancellation);
         prepared = Some(task::spawn_blocking(prepare).await??);
@@ -167,10 +151,11 @@ pub(crate) async fn launch(
                 None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
             };
             let cgroup = provisioning.cgroup().await?;
-            cancellation.guard(start::isolate(&shared, &spec, prepared, cgroup)).await?
+            guard(&cancellation, start::isolate(&shared, &spec, prepared, cgroup)).await?
         };
         let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
-        cancellation.guard(start::start(&shared, isolated?, user_namespace?, &cancellation)).await?
+        guard(&cancellation, start::start(&shared, isolated?, user_namespace?, &cancellation))
+            .await?
     };
     blocking::run_limited(start, permits).await?
 }

@@ -3,11 +3,10 @@
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use flate2::read::MultiGzDecoder;
+use tokio_util::sync::CancellationToken;
 
 use super::Context;
 use super::decoder::{self, Memory};
@@ -224,7 +223,7 @@ struct Metered<R> {
     inner: R,
     passed: u64,
     limit: u64,
-    cancel: Arc<AtomicBool>,
+    cancel: CancellationToken,
 }
 
 impl<R> Metered<R> {
@@ -241,7 +240,7 @@ struct Stopped(FetchFault);
 
 impl<R: Read> Read for Metered<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.cancel.load(Ordering::Relaxed) {
+        if self.cancel.is_cancelled() {
             return Err(io::Error::other(Stopped(FetchFault::Cancelled)));
         }
         let length = self.inner.read(buffer)?;

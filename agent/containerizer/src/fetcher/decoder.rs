@@ -184,8 +184,9 @@ impl Drop for Permit {
 mod tests {
     use std::fs::File;
     use std::io::{Seek, Write};
-    use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::mpsc;
+
+    use tokio_util::sync::CancellationToken;
 
     use super::*;
     use crate::fetcher::Limits;
@@ -215,14 +216,14 @@ mod tests {
     /// Regression test: 16 archives of 67 KB took 2 GB of the agent's memory.
     #[test]
     fn a_principal_has_one_large_archive_at_a_time() {
-        let (large_archives, cancel) = (LargeArchives::default(), Arc::new(AtomicBool::new(false)));
+        let (large_archives, cancel) = (LargeArchives::default(), CancellationToken::new());
         let open = |principal, file| {
             let (limits, hidden) = (Limits::default(), &[][..]);
             let (cancel, large_archives) = (&cancel, &large_archives);
             let context =
                 Context { limits, hidden, cancel, principal: Some(principal), large_archives };
             let mut content = Vec::new();
-            let mut opened = open(Input::new(file, &Arc::default()), &context)?;
+            let mut opened = open(Input::new(file, &CancellationToken::new()), &context)?;
             opened.read_to_end(&mut content).expect("decompresses");
             assert_eq!(content, b"content");
             Ok::<_, FetchFault>(opened)
@@ -243,7 +244,7 @@ mod tests {
             second.recv().expect("it is its turn");
         });
         let _first = open("one", zstd_file(b"content", true)).expect("opens");
-        cancel.store(true, Ordering::Relaxed);
+        cancel.cancel();
         let cancelled = open("one", zstd_file(b"content", true)).err();
         assert!(matches!(cancelled, Some(FetchFault::Cancelled)));
     }

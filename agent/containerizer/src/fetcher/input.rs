@@ -5,18 +5,18 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio_util::sync::CancellationToken;
 
 /// The file of an archive. Reads and seeks fail once the launch is cancelled.
 pub(super) struct Input {
     file: File,
-    cancel: Arc<AtomicBool>,
+    cancel: CancellationToken,
 }
 
 impl Input {
-    pub(super) fn new(file: File, cancel: &Arc<AtomicBool>) -> Input {
-        Input { file, cancel: Arc::clone(cancel) }
+    pub(super) fn new(file: File, cancel: &CancellationToken) -> Input {
+        Input { file, cancel: cancel.clone() }
     }
 
     /// Returns a second handle to the file, and moves the position of both handles to the start.
@@ -27,7 +27,7 @@ impl Input {
     }
 
     fn check_cancelled(&self) -> io::Result<()> {
-        match self.cancel.load(Ordering::Relaxed) {
+        match self.cancel.is_cancelled() {
             true => Err(io::Error::other("the launch was cancelled")),
             false => Ok(()),
         }
@@ -67,13 +67,17 @@ mod tests {
         file
     }
 
-    fn context<'a>(cancel: &'a Arc<AtomicBool>, large_archives: &'a LargeArchives) -> Context<'a> {
+    fn context<'a>(
+        cancel: &'a CancellationToken,
+        large_archives: &'a LargeArchives,
+    ) -> Context<'a> {
         Context { limits: Limits::default(), hidden: &[], cancel, principal: None, large_archives }
     }
 
     #[test]
     fn cancellation_stops_opening_a_zip_archive() {
-        let (cancel, large_archives) = (Arc::new(AtomicBool::new(true)), LargeArchives::default());
+        let (cancel, large_archives) = (CancellationToken::new(), LargeArchives::default());
+        cancel.cancel();
         let context = context(&cancel, &large_archives);
         let sandbox = tempfile::tempdir().unwrap();
         let tree = Tree::open(sandbox.path(), None).unwrap();
@@ -86,12 +90,12 @@ mod tests {
 
     #[test]
     fn cancellation_stops_a_decoder_that_produces_no_output() {
-        let (cancel, large_archives) = (Arc::new(AtomicBool::new(false)), LargeArchives::default());
+        let (cancel, large_archives) = (CancellationToken::new(), LargeArchives::default());
         let encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         let empty_members = encoder.finish().unwrap().repeat(10_000);
         let input = Input::new(file_with(&empty_members), &cancel);
         let mut content = decoder::open(input, &context(&cancel, &large_archives)).unwrap();
-        cancel.store(true, Ordering::Relaxed);
+        cancel.cancel();
         let error = content.read_to_end(&mut Vec::new()).unwrap_err();
         assert!(error.to_string().contains("cancelled"), "{error}");
     }

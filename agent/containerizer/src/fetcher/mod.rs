@@ -40,13 +40,13 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mezzo_agent_images::Images;
 use mezzo_agent_sys::FileAccess;
 use mezzo_proto::v1::command_info::Uri;
 use mezzo_telemetry::Counter;
+use tokio_util::sync::CancellationToken;
 
 pub use error::{FetchError, FetchFault};
 
@@ -112,7 +112,7 @@ pub struct Fetches {
 struct Context<'a> {
     limits: Limits,
     hidden: &'a [PathBuf],
-    cancel: &'a Arc<AtomicBool>,
+    cancel: &'a CancellationToken,
     /// Principal of the task's framework.
     principal: Option<&'a str>,
     large_archives: &'a LargeArchives,
@@ -120,7 +120,7 @@ struct Context<'a> {
 
 impl Context<'_> {
     fn check_cancelled(&self) -> Result<(), FetchFault> {
-        match self.cancel.load(Ordering::Relaxed) {
+        match self.cancel.is_cancelled() {
             true => Err(FetchFault::Cancelled),
             false => Ok(()),
         }
@@ -146,7 +146,7 @@ impl Fetcher {
     /// Fetches each URI into `sandbox`, in order, and returns the paths relative to the sandbox.
     ///
     /// `user` (`None`: the agent's user) becomes the owner of the files and must be able to read local sources.
-    /// `principal` is the framework's principal. Setting `cancel` aborts the call within about 250 ms.
+    /// `principal` is the framework's principal. Cancelling the token `cancel` aborts the call within about 250 ms.
     ///
     /// # Errors
     /// Returns the error of the first URI that fails. Files fetched earlier stay in the sandbox.
@@ -156,7 +156,7 @@ impl Fetcher {
         sandbox: &Path,
         user: Option<FileAccess<'_>>,
         principal: Option<&str>,
-        cancel: &Arc<AtomicBool>,
+        cancel: &CancellationToken,
     ) -> Result<Vec<PathBuf>, FetchError> {
         let context = Context {
             limits: self.limits,

@@ -83,11 +83,17 @@ impl Fixture {
     }
 
     fn fetch(&self, uri: Uri) -> Result<Vec<PathBuf>, FetchError> {
-        self.fetcher.fetch(&[uri], &self.sandbox(), None, None, &Arc::default())
+        self.fetcher.fetch(&[uri], &self.sandbox(), None, None, &CancellationToken::new())
     }
 
     fn fetch_as(&self, path: &str, user: FileAccess<'_>) -> Result<Vec<PathBuf>, FetchError> {
-        self.fetcher.fetch(&[uri(path)], &self.sandbox(), Some(user), None, &Arc::default())
+        self.fetcher.fetch(
+            &[uri(path)],
+            &self.sandbox(),
+            Some(user),
+            None,
+            &CancellationToken::new(),
+        )
     }
 
     fn refuse(&self, uri: Uri) -> String {
@@ -113,7 +119,7 @@ fn write_errors_name_the_destination() {
     let context = Context {
         limits: Limits::default(),
         hidden: &[],
-        cancel: &Arc::default(),
+        cancel: &CancellationToken::new(),
         principal: None,
         large_archives: &LargeArchives::default(),
     };
@@ -155,9 +161,9 @@ fn copies_local_files_and_marks_executables() {
 fn counts_only_non_empty_fetches() {
     let place = Fixture::new();
     let file = place.source("x", b"x");
-    place.fetcher.fetch(&[], &place.sandbox(), None, None, &Arc::default()).unwrap();
+    place.fetcher.fetch(&[], &place.sandbox(), None, None, &CancellationToken::new()).unwrap();
     let two = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
-    place.fetcher.fetch(&two, &place.sandbox(), None, None, &Arc::default()).unwrap();
+    place.fetcher.fetch(&two, &place.sandbox(), None, None, &CancellationToken::new()).unwrap();
     place.refuse(uri("/nonexistent/x"));
     let fetches = place.fetcher.fetches();
     assert_eq!((fetches.succeeded.get(), fetches.failed.get()), (1, 1));
@@ -351,7 +357,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
         let _ = held.lock().unwrap().recv();
     });
     let place = Fixture::new();
-    let cancel = Arc::new(AtomicBool::new(false));
+    let cancel = CancellationToken::new();
     thread::scope(|scope| {
         let fetch = scope.spawn(|| {
             place.fetcher.fetch(
@@ -364,7 +370,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
         });
         wait_reached.recv().unwrap();
         let since = Instant::now();
-        cancel.store(true, Ordering::Relaxed);
+        cancel.cancel();
         let error = fetch.join().unwrap().unwrap_err();
         assert!(matches!(error.fault, FetchFault::Cancelled), "{error}");
         assert!(since.elapsed() < Limits::default().stall / 2);
@@ -460,7 +466,10 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         .flat_map(|path| [Some(TASK), Some(root), None].map(|user| (path, user)))
         .map(|(path, user)| {
             let uris = [Uri { output_file: Some("x".into()), ..uri(path) }];
-            (path, place.fetcher.fetch(&uris, &place.sandbox(), user, None, &Arc::default()))
+            (
+                path,
+                place.fetcher.fetch(&uris, &place.sandbox(), user, None, &CancellationToken::new()),
+            )
         })
         .collect();
     umount(&elsewhere).unwrap();
@@ -496,7 +505,9 @@ fn refuses_files_of_the_agent_by_every_path() {
     let fetcher = Fetcher::new(Limits::default(), hidden);
     let fetch = |path: &str| {
         let uris = [uri(at(path).to_str().unwrap())];
-        fetcher.fetch(&uris, &at("sandbox"), Some(TASK), None, &Arc::default()).map_err(|e| e.fault)
+        fetcher
+            .fetch(&uris, &at("sandbox"), Some(TASK), None, &CancellationToken::new())
+            .map_err(|e| e.fault)
     };
     let bind = |from: &str, path: &str| {
         mount(Some(&at(from)), &at("bound"), None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();

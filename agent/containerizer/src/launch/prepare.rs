@@ -8,11 +8,12 @@ use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, SeccompRequest};
+use tokio_util::sync::CancellationToken;
 
 use super::environment::{environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
-use super::{Cancellation, CommandLine, LaunchError, User, rootfs, secret_files, visibility};
+use super::{CommandLine, LaunchError, User, rootfs, secret_files, visibility};
 use crate::isolators::{Demand, Plan, SystemCalls};
 use crate::sandbox::{Owner, Sandbox, SandboxId};
 use crate::shared::Shared;
@@ -47,7 +48,7 @@ pub(super) fn prepare(
     shared: &Shared,
     spec: &ContainerSpec,
     launch: &Launch,
-    cancellation: &Cancellation,
+    cancellation: &CancellationToken,
 ) -> Result<Prepared, LaunchError> {
     let (config, request, (image, _)) = (&shared.config, &launch.request, launch.split_images());
     let (command, user) = match image {
@@ -74,15 +75,22 @@ pub(super) fn prepare(
     // path that leads out of the sandbox.
     add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
-    let token = &cancellation.token;
-    plan.process.secrets =
-        secret_files::place(spec, request, &config.secrets, &sandbox, visible_path, owner, token)
-            .map_err(invalid_task)?;
+    plan.process.secrets = secret_files::place(
+        spec,
+        request,
+        &config.secrets,
+        &sandbox,
+        visible_path,
+        owner,
+        cancellation,
+    )
+    .map_err(invalid_task)?;
 
     let added = image.into_iter().flat_map(image_variables);
     let added = added.chain(plan.environment.iter().chain(&request.overrides.environment).cloned());
-    let variables = environment(spec, &user, visible_path, config, &Vec::from_iter(added), token)
-        .map_err(invalid_task)?;
+    let variables =
+        environment(spec, &user, visible_path, config, &Vec::from_iter(added), cancellation)
+            .map_err(invalid_task)?;
     plan.process.environment = variables
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())
@@ -93,7 +101,7 @@ pub(super) fn prepare(
         let principal = spec.framework.principal.as_deref();
         shared
             .fetcher
-            .fetch(spec.uris(), &sandbox.path, Some(access), principal, &cancellation.flag)
+            .fetch(spec.uris(), &sandbox.path, Some(access), principal, cancellation)
             .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
         mezzo_fault_points::hit!("agent.launch.fetched");
     }

@@ -10,9 +10,10 @@ use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_pri
 use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::prepare::Prepared;
-use super::{Cancellation, LaunchError, visibility};
+use super::{LaunchError, visibility};
 use crate::accounts::Holder;
 use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
@@ -36,7 +37,7 @@ pub(super) async fn start(
     shared: &Shared,
     Isolated { container, plan, sandbox }: Isolated,
     user_namespace: Option<OwnedFd>,
-    cancellation: &Cancellation,
+    cancellation: &CancellationToken,
 ) -> Result<Weak<LauncherClient>, LaunchError> {
     if cancellation.is_cancelled() {
         return Err(LaunchError::cancelled());

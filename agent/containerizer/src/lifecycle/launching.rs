@@ -5,10 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, Ending, LaunchStage};
+use tokio_util::sync::CancellationToken;
 
 use super::{ContainerTask, Message, State, Update};
 use crate::Process;
-use crate::launch::{Cancellation, LaunchError, launch};
+use crate::launch::{LaunchError, launch};
 
 /// Maximum number of characters of the message of a failed launch. A message may quote a name of megabytes from the
 /// task or from an archive, and the agent logs the message.
@@ -17,7 +18,7 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 impl ContainerTask {
     /// Launches the container and supervises it until it is destroyed.
     pub(crate) async fn launch(mut self, spec: ContainerSpec) {
-        let cancellation = Arc::new(Cancellation::default());
+        let cancellation = CancellationToken::new();
         match self.run_pipeline(spec, &cancellation).await {
             Ok(reports) => {
                 self.enter(State::Requested);
@@ -44,9 +45,9 @@ impl ContainerTask {
     async fn run_pipeline(
         &mut self,
         spec: ContainerSpec,
-        cancellation: &Arc<Cancellation>,
+        cancellation: &CancellationToken,
     ) -> Result<Vec<Message>, LaunchError> {
-        let mut pipeline = pin!(launch(Arc::clone(&self.shared), spec, Arc::clone(cancellation)));
+        let mut pipeline = pin!(launch(Arc::clone(&self.shared), spec, cancellation.clone()));
         let mut reports = Vec::new();
         loop {
             // Both branches are cancel-safe.
