@@ -10,7 +10,7 @@
 //! The operation that is creating volumes counts as waiting. Counters answer these questions, so the cost of the
 //! decision does not depend on the length of the queue.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
@@ -27,8 +27,11 @@ const DEFERRED_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
-    /// The messages, oldest first.
-    queue: VecDeque<(MasterToAgent, Dependencies)>,
+    /// The messages, numbered in the order of their arrival.
+    queue: BTreeMap<u64, (MasterToAgent, Dependencies)>,
+    next_number: u64,
+    /// The task and the number of each kill in `queue`.
+    kills: BTreeSet<(TaskKey, u64)>,
     /// The dependencies of the message that is being handled. They count until the next call of [`Self::pop`].
     current: Option<Dependencies>,
     /// Number of messages for each framework. The key `None` counts the messages that concern the whole agent.
@@ -93,23 +96,23 @@ impl Deferred {
             *self.roles.entry(role.clone()).or_default() += 1;
         }
         self.last_position = position_of(&message).unwrap_or(self.last_position);
-        self.queue.push_back((message, dependencies));
+        if let Some(task) = task_to_kill(&message) {
+            self.kills.insert((task, self.next_number));
+        }
+        self.queue.insert(self.next_number, (message, dependencies));
+        self.next_number += 1;
         Ok(())
     }
 
     /// Removes the queued kills of a task.
-    pub(super) fn discard_kills(&mut self, (framework, task): &TaskKey) {
-        if !self.frameworks.contains_key(&Some(framework.clone())) {
-            return;
-        }
-        self.queue.retain(|(message, dependencies)| {
-            let Some(Message::KillTask(kill)) = &message.message else { return true };
-            let keep = kill.framework_id != framework.as_str() || kill.task_id != task.as_str();
-            if !keep {
+    pub(super) fn discard_kills(&mut self, task: &TaskKey) {
+        let kills = self.kills.range((task.clone(), 0)..=(task.clone(), u64::MAX));
+        for kill @ (_, number) in &Vec::from_iter(kills.cloned()) {
+            self.kills.remove(kill);
+            if let Some((_, dependencies)) = self.queue.remove(number) {
                 decrement(&mut self.frameworks, &dependencies.framework);
             }
-            keep
-        });
+        }
     }
 
     /// Marks the previously returned message as handled, and returns the next message.
@@ -121,10 +124,18 @@ impl Deferred {
                 decrement(&mut self.roles, role);
             }
         }
-        let (message, dependencies) = self.queue.pop_front()?;
+        let (number, (message, dependencies)) = self.queue.pop_first()?;
+        if let Some(task) = task_to_kill(&message) {
+            self.kills.remove(&(task, number));
+        }
         self.current = Some(dependencies);
         Some(message)
     }
+}
+
+fn task_to_kill(message: &MasterToAgent) -> Option<TaskKey> {
+    let Some(Message::KillTask(kill)) = &message.message else { return None };
+    Some((kill.framework_id.as_str().into(), kill.task_id.as_str().into()))
 }
 
 /// Returns the roles whose reservations or volumes a message changes.
