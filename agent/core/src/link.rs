@@ -10,6 +10,7 @@ mod state;
 use mezzo_proto::internal::v1::{
     LaunchPosition, MasterToAgent, Pong, agent_to_master, master_to_agent,
 };
+use mezzo_proto::v1::offer::operation;
 use mezzo_types::{Now, Position, Resources};
 
 use self::dependencies::{Dependencies, plain_resources};
@@ -63,9 +64,9 @@ impl Core {
         if !self.accept_position(id, &message) {
             return;
         }
-        // Every operation passes through the queue, even if the queue is empty. The operation may start to create
-        // volumes, and the queue must then know its dependencies to decide which later messages wait.
-        if is_operation(&message) || self.operations.is_creating_volumes() {
+        // A CREATE passes through the queue even if the queue is empty, because the queue must know its dependencies to
+        // decide which later messages wait.
+        if is_create(&message) || self.operations.is_creating_volumes() {
             self.overtake_or_defer(now, id, message);
         } else {
             self.dispatch(now, id, message);
@@ -192,6 +193,13 @@ fn position_of(message: &MasterToAgent) -> Option<LaunchPosition> {
 
 fn is_operation(message: &MasterToAgent) -> bool {
     matches!(message.message, Some(master_to_agent::Message::ApplyOperation(_)))
+}
+
+fn is_create(message: &MasterToAgent) -> bool {
+    let Some(master_to_agent::Message::ApplyOperation(apply)) = &message.message else {
+        return false;
+    };
+    apply.info.as_ref().is_some_and(|info| info.r#type() == operation::Type::Create)
 }
 
 /// Returns whether a message is independent of all earlier messages that the agent has not handled yet.
