@@ -10,7 +10,8 @@ pub enum OpenError {
     #[error("eBPF needs {}, which the agent lacks; run it as root, or give it these capabilities", missing.join(", "))]
     NotPermitted { missing: Vec<&'static str> },
     #[error(
-        "{path} is not in a bpffs; mount one, for instance with `mount -t bpf bpf /sys/fs/bpf`"
+        "{path} is not in a bpffs; mount one, for instance with `mount -t bpf -o mode=0700 bpf \
+         /sys/fs/bpf`"
     )]
     NoBpffs { path: PathBuf },
     #[error("could not open the agent's cgroup {path}")]

@@ -17,7 +17,7 @@ fn reports_missing_requirements() {
     let mut options = rig.options();
     options.pins = rig.directory.path().join("plain/agent");
     let said = refused(&options);
-    assert!(said.ends_with("plain/agent is not in a bpffs; mount one, for instance with `mount -t bpf bpf /sys/fs/bpf`"), "{said}");
+    assert!(said.ends_with("plain/agent is not in a bpffs; mount one, for instance with `mount -t bpf -o mode=0700 bpf /sys/fs/bpf`"), "{said}");
 
     let mut options = rig.options();
     options.root = rig.directory.path().to_owned();
