@@ -12,6 +12,7 @@ use nix::fcntl::Flock;
 
 use super::{CgroupError, ContainerCgroup, Controller, Facts, Hierarchy, Version, files, limits};
 use crate::host::directory_lock::lock_directory;
+use crate::host::open_directory::create_open;
 
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 const LAUNCHER: &str = "launcher";
@@ -270,12 +271,8 @@ fn open_cgroup_dir(
     for part in parts {
         delegate(&dir, hierarchy.version, &controllers)?;
         dir.push(part);
-        match fs::create_dir(&dir) {
-            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(CgroupError::Create { path: dir, source });
-            }
-            _ => {}
-        }
+        // Deny read access from the start. A user who opened the directory before `lock` sets its mode could lock it.
+        create_open(&dir).map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
     }
     delegate(&dir, hierarchy.version, &controllers)?;
     Ok(CgroupDir { dir, version: hierarchy.version, controllers })
@@ -320,7 +317,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     let failed = |source| CgroupError::Read { path: dir.to_owned(), source };
     // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711
-    // prevents that and still lets tasks read their own limits.
+    // prevents that and still lets tasks read their own limits. A root that existed already may have another mode.
     fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(failed)?;
     let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(failed)?;
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })
@@ -338,4 +335,22 @@ fn check_name(id: &str) -> Result<(), CgroupError> {
         return Err(CgroupError::BadName { id: id.to_owned() });
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn creates_root_unreadable_for_other_users() {
+        let mount = tempfile::tempdir().unwrap();
+        let hierarchy = Hierarchy {
+            version: Version::V1,
+            mount_point: mount.path().to_owned(),
+            controllers: Vec::new(),
+            own_path: "/".to_owned(),
+        };
+        let root = open_cgroup_dir(&hierarchy, &["mezzo"], Vec::new()).unwrap();
+        assert_eq!(root.dir.metadata().unwrap().permissions().mode() & 0o777, 0o711);
+    }
 }
