@@ -1,7 +1,7 @@
 //! Definition of the command line.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, Parser, Subcommand};
+use clap::{Arg, Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 
 use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
@@ -68,6 +68,18 @@ impl Global {
     }
 }
 
+/// Returns hidden copies of the [`Global`] flags, for a subcommand that ignores them. clap prefers a subcommand's own
+/// flag to the global flag with the same id, so the subcommand still accepts the flags but its help omits them.
+pub(crate) fn hidden_global_flags() -> Vec<Arg> {
+    let global = Global::augment_args(clap::Command::new("mezzo"));
+    global.get_arguments().map(|flag| flag.clone().hide(true)).collect()
+}
+
+/// Like [`hidden_global_flags`], but leaves `--output` visible.
+pub(crate) fn hidden_connection_flags() -> impl Iterator<Item = Arg> {
+    hidden_global_flags().into_iter().filter(|flag| flag.get_id() != "output")
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Start a master.
@@ -75,6 +87,7 @@ pub(crate) enum Command {
     /// Start an agent on this machine.
     Agent(Box<daemon::agent::Flags>),
     /// Start a master and an agent in one process, to try things out.
+    #[command(args(hidden_global_flags()))]
     Dev(DevFlags),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
@@ -135,10 +148,13 @@ pub(crate) enum Command {
     /// Check whether the ACLs allow a principal to perform an action, and show the deciding rule.
     CanI(CanIArguments),
     /// Create a TLS certificate, and on first use the cluster's certificate authority.
+    #[command(args(hidden_global_flags()))]
     Certs(CertsArguments),
     /// Read a secret from stdin and print its hash, for the masters' --credentials file.
+    #[command(args(hidden_global_flags()))]
     HashSecret,
     /// Print a shell completion script.
+    #[command(args(hidden_global_flags()))]
     Completion(CompletionArguments),
 }
 
@@ -176,6 +192,35 @@ mod tests {
         let help = Arguments::try_parse_from(["mezzo", "run", "-h"]).expect_err("help").to_string();
         let parts = ["Arguments:", "--detach", "Health check:", "Connection:", "--tls-ca"];
         assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
+    }
+
+    #[test]
+    fn help_omits_global_flags_that_subcommand_ignores() {
+        for (subcommand, has_connection, has_output) in [
+            ("dev", false, false),
+            ("certs", false, false),
+            ("hash-secret", false, false),
+            ("completion", false, false),
+            ("master repair", false, false),
+            ("master recover-from-minority", false, false),
+            ("agent repair", false, false),
+            ("agent reset-term", false, false),
+            ("log verify", false, false),
+            ("log restore", false, false),
+            ("log inspect", false, true),
+            ("ps", true, true),
+        ] {
+            let line = format!("mezzo {subcommand} -h");
+            let help = Arguments::try_parse_from(line.split(' ')).expect_err("help").to_string();
+            assert_eq!(help.contains("Connection:"), has_connection, "{help}");
+            assert_eq!(help.contains("Output:"), has_output, "{help}");
+        }
+    }
+
+    #[test]
+    fn subcommand_accepts_hidden_global_flags() {
+        let arguments = Arguments::try_parse_from(["mezzo", "hash-secret", "--master", "m:1"]);
+        assert_eq!(arguments.expect("valid").global.master, "m:1");
     }
 
     #[test]

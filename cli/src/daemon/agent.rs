@@ -7,7 +7,7 @@ use mezzo_telemetry::{ServiceManager, init_logging};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::repair;
-use crate::arguments::Global;
+use crate::arguments::{Global, hidden_global_flags};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::output::print_text;
@@ -45,6 +45,7 @@ Check and repair the store of an agent that no longer starts.
 Stop the agent first. The command reports the damage, the lost records and the effect on tasks. \
 It changes nothing without --yes. A repair keeps the damaged store next to the new one. Exits \
 with 1 if damage remains.")]
+    #[command(args(hidden_global_flags()))]
     Repair {
         #[command(flatten)]
         records: Records,
@@ -61,6 +62,7 @@ Reset the highest term an agent has seen, so that it accepts a master with a low
 Use this after an agent has registered with a rogue master. Stop the agent first; it keeps its id \
 and its tasks. Before you restart it, stop the rogue master and check that --master points to the \
 right cluster.")]
+    #[command(args(hidden_global_flags()))]
     ResetTerm(Records),
 }
 

@@ -7,7 +7,7 @@ use mezzo_telemetry::{ServiceManager, init_logging};
 
 use super::repair;
 use super::variables::add_variable;
-use crate::arguments::Global;
+use crate::arguments::{Global, hidden_global_flags};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::masters;
@@ -88,6 +88,7 @@ Check and repair the store of a master that no longer starts.
 Stop the master first. The command reports the damage, the lost records and the effect on \
 frameworks. It changes nothing without --yes. A repair keeps the damaged store next to the new \
 one. Exits with 1 if damage remains.")]
+    #[command(args(hidden_global_flags()))]
     Repair {
         /// The master's work directory.
         #[arg(
@@ -113,6 +114,7 @@ can join. Changes that only the other masters had are lost. Never start those ma
 old data again.
 
 Without --yes-lose-what-the-others-had, the command only reports what this master has.")]
+    #[command(args(hidden_global_flags()))]
     RecoverFromMinority {
         /// The master's work directory.
         #[arg(

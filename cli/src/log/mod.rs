@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use mezzo_master::{EntryLine, MasterLine, Stored, Summary};
 
-use crate::arguments::Global;
+use crate::arguments::{Global, hidden_connection_flags, hidden_global_flags};
 use crate::failure::Failure;
 use crate::output::{self, Format, Row, print_text};
 
@@ -22,6 +22,7 @@ Show a summary or the entries of a stopped master's log.
 
 Changes nothing. The summary has the cluster id, the raft group and its masters, the log position \
 and the number of records. With --from or --limit, prints one line per log entry instead.")]
+    #[command(args(hidden_connection_flags()))]
     Inspect(InspectArguments),
 
     /// Check the store of a stopped master. Exits with 1 if there are problems.
@@ -31,6 +32,7 @@ Check the store of a stopped master. Exits with 1 if there are problems.
 Changes nothing. Checks that the log has no gaps, that its terms never decrease, that all entries \
 and records are readable and stored under the right key, and that the records are consistent. \
 Suggests a remedy if a check fails.")]
+    #[command(args(hidden_global_flags()))]
     Verify {
         #[command(flatten)]
         place: WorkDir,
@@ -60,6 +62,7 @@ Use this only if no master with newer data is left: changes since the backup are
 is a single-master cluster, which new masters can join. The cluster keeps its id, so its agents \
 reconnect with their tasks. Never start a former master with its old data again, or there will be \
 two clusters.")]
+    #[command(args(hidden_global_flags()))]
     Restore {
         /// A file that `mezzo log backup` has written.
         file: PathBuf,
