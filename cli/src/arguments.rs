@@ -1,5 +1,7 @@
 //! Definition of the command line.
 
+use std::ffi::OsString;
+
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
@@ -158,22 +160,47 @@ pub(crate) enum Command {
     Completion(CompletionArguments),
 }
 
-/// Adds a tip to two common usage errors: `mezzo run echo` and `mezzo log TASK`.
-pub(crate) fn add_tip(mut error: clap::Error) -> clap::Error {
+/// Adds the corrected command to two common usage errors: `mezzo run echo` and `mezzo log TASK`. `line` is the command
+/// line that caused the error.
+pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let usage = context(ContextKind::Usage);
     let is_flag = context(ContextKind::InvalidArg).starts_with('-');
     let tip = match error.kind() {
         ErrorKind::UnknownArgument if usage.contains("mezzo run ") && !is_flag => {
-            "put -- before the command, as in 'mezzo run -- echo hello'"
+            format!("put -- before the command: {}", corrected_run(line))
         }
         ErrorKind::InvalidSubcommand if usage.contains("mezzo log ") => {
-            "to print a task's output, use 'mezzo logs TASK'"
+            let task = shell_quoted(&context(ContextKind::InvalidSubcommand));
+            format!("to print a task's output, use: mezzo logs {task}")
         }
         _ => return error,
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+/// Returns the `mezzo run` command `line` with the missing `--`. Abbreviates the flags, which may contain passwords.
+fn corrected_run(line: &[OsString]) -> String {
+    // clap reports the unexpected word but not its position, and the same word may also be the value of a flag.
+    let is_unexpected = |index: usize| {
+        Arguments::try_parse_from(&line[..=index])
+            .is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)
+    };
+    let start = (0..line.len()).take_while(|&index| !is_unexpected(index)).count();
+    let (before, command) = line.split_at(start);
+    let options = if matches!(before, [_mezzo, _run]) { "" } else { " [OPTIONS]" };
+    let command = Vec::from_iter(command.iter().map(|word| shell_quoted(&word.to_string_lossy())));
+    format!("mezzo run{options} -- {}", command.join(" "))
+}
+
+/// Quotes `word` if a shell would otherwise split or expand it.
+fn shell_quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,@+".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -224,13 +251,21 @@ mod tests {
     }
 
     #[test]
-    fn common_usage_errors_get_tip() {
-        let error = |line: [&str; 3]| {
-            add_tip(Arguments::try_parse_from(line).expect_err("invalid")).to_string()
+    fn common_usage_errors_show_corrected_command() {
+        let error = |words: &[&str]| {
+            let line = Vec::from_iter(["mezzo"].iter().chain(words).map(OsString::from));
+            add_tip(Arguments::try_parse_from(&line).expect_err("invalid"), &line).to_string()
         };
-        assert!(error(["mezzo", "run", "echo"]).contains("put -- before"));
-        assert!(!error(["mezzo", "run", "--typo"]).contains("put -- before"));
-        assert!(error(["mezzo", "log", "web"]).contains("mezzo logs TASK"));
+        for (words, corrected) in [
+            (&["run", "echo", "hi"][..], "mezzo run -- echo hi"),
+            (&["run", "--name", "ls", "ls", "-l"], "mezzo run [OPTIONS] -- ls -l"),
+            (&["run", "echo", "$HOME", "it's", ""], r"mezzo run -- echo '$HOME' 'it'\''s' ''"),
+            (&["log", "web2"], "mezzo logs web2"),
+        ] {
+            let message = error(words);
+            assert!(message.contains(&format!(": {corrected}\n")), "{message}");
+        }
+        assert!(!error(&["run", "--typo"]).contains("put -- before"));
     }
 
     #[test]

@@ -69,8 +69,10 @@ use crate::failure::Failure;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    let line = Vec::from_iter(std::env::args_os());
     // Prints help, version and usage errors itself, with the exit codes 0, 0 and 2.
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| arguments::add_tip(error).exit());
+    let arguments = Arguments::try_parse_from(&line)
+        .unwrap_or_else(|error| arguments::add_tip(error, &line).exit());
     if let Err(problem) = mezzo_fault_points::arm() {
         return Failure::new(problem).report();
     }
