@@ -287,7 +287,7 @@ fn rejects_agent_with_unknown_credential() {
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        (cluster.logged(mezzo_tests::Daemon::Agent, "credentials are missing or wrong") > 0)
+        (cluster.logged(mezzo_tests::Daemon::Agent, "the principal or secret is wrong") > 0)
             .then_some(())
     };
     cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");

@@ -270,15 +270,12 @@ enum Refusal {
 
 impl Refusal {
     fn answer(self, asked: &HeaderMap) -> Response {
-        const UNKNOWN: &str = "authentication failed: credentials are missing or wrong; send a known principal and \
-             its secret by HTTP basic authentication (with mezzo: --credential FILE), a token \
-             (--token FILE), or a certificate";
         const NO_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
              the same principal and, with TLS, a certificate with the masters' DNS name";
         const CROWDED: &str = "too many login attempts with different secrets are waiting for this principal; try \
              again in a second, or use a token or a certificate";
         match (self, is_grpc(asked)) {
-            (Self::Unknown(_), true) => Status::unauthenticated(UNKNOWN).into_http(),
+            (Self::Unknown(_), true) => Status::unauthenticated(failure_message(asked)).into_http(),
             (Self::NoPeer, true) => Status::permission_denied(NO_PEER).into_http(),
             // Use `UNAVAILABLE`, because gRPC clients retry after that status code.
             (Self::QueueFull, true) => Status::unavailable(CROWDED).into_http(),
@@ -288,7 +285,8 @@ impl Refusal {
                     Realm::Open | Realm::Elsewhere | Realm::Peers => "mezzo",
                 };
                 let challenge = [(WWW_AUTHENTICATE, format!("Basic realm=\"{name}\""))];
-                (StatusCode::UNAUTHORIZED, challenge, format!("{UNKNOWN}\n")).into_response()
+                let message = format!("{}\n", failure_message(asked));
+                (StatusCode::UNAUTHORIZED, challenge, message).into_response()
             }
             (Self::NoPeer, false) => {
                 (StatusCode::FORBIDDEN, format!("{NO_PEER}\n")).into_response()
@@ -297,6 +295,24 @@ impl Refusal {
                 let later = [(RETRY_AFTER, "1")];
                 (StatusCode::TOO_MANY_REQUESTS, later, format!("{CROWDED}\n")).into_response()
             }
+        }
+    }
+}
+
+/// Returns the message for a request that failed authentication. The message depends only on the request's headers, so
+/// it cannot reveal whether a principal exists.
+fn failure_message(headers: &HeaderMap) -> &'static str {
+    match headers.get(AUTHORIZATION) {
+        None => {
+            "authentication failed: no credentials were sent; send a principal and its secret by HTTP basic \
+             authentication (with mezzo: --credential FILE), a token (--token FILE), or a certificate"
+        }
+        Some(header) if is_token(header) => {
+            "authentication failed: the token is invalid, expired or not accepted by this server; send a valid \
+             token (with mezzo: --token FILE)"
+        }
+        Some(_) => {
+            "authentication failed: the principal or secret is wrong; check both (with mezzo: --credential FILE)"
         }
     }
 }
@@ -387,6 +403,23 @@ mod tests {
             };
             assert_eq!(said, expected, "{path} {shown:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn distinguishes_missing_from_wrong_credentials_without_revealing_principals() {
+        let message = async |credential: Option<(&str, &str)>| {
+            let body = ask("/closed", "text/plain", credential).await.into_body();
+            let body = axum::body::to_bytes(body, 1024).await.expect("a body");
+            String::from_utf8_lossy(&body).into_owned()
+        };
+        assert!(message(None).await.contains("no credentials were sent"));
+        let wrong_secret = message(Some(("a", "y"))).await;
+        assert!(wrong_secret.contains("the principal or secret is wrong"), "{wrong_secret}");
+        assert_eq!(message(Some(("unknown", "y"))).await, wrong_secret);
+
+        let mut token = HeaderMap::new();
+        token.insert(AUTHORIZATION, HeaderValue::from_static("Bearer x.y.z"));
+        assert!(failure_message(&token).contains("the token is invalid"));
     }
 
     #[tokio::test]
