@@ -229,6 +229,10 @@ fn master_serves_legacy_endpoints() {
         assert_eq!(get("/files/read").code, 400);
         assert_eq!(get("/files/browse?path=/master/log").code, 404);
     }
+    let root = get(address, "/");
+    assert_eq!(root.code, 404);
+    let root = root.text();
+    assert!(root.contains("no endpoint at '/'") && root.contains("try GET /state"), "{root}");
     let script = get(address, "/state?jsonp=show");
     assert_eq!(script.header("content-type"), "text/javascript");
     let script = script.text();

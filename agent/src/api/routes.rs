@@ -121,7 +121,13 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             other => not_allowed(other),
         },
         _ if under(path, "/files") => browse::handle(&context.files, &caller, path, query).await,
-        _ => (StatusCode::NOT_FOUND, format!("no endpoint at '{full}'\n")).into_response(),
+        _ => {
+            let message = format!(
+                "no endpoint at '{}'; this is a Mezzo agent: try GET /state, /health or /metrics\n",
+                request.uri().path()
+            );
+            (StatusCode::NOT_FOUND, message).into_response()
+        }
     }
 }
 
@@ -207,6 +213,13 @@ mod tests {
             assert_eq!(get("/nowhere").await.0, 404);
             assert_eq!(get("/api/v1").await.0, 405);
         }
+    }
+
+    #[tokio::test]
+    async fn root_path_suggests_endpoints() {
+        let (code, body) = ask("GET", "/", &[], "").await;
+        assert_eq!(code, 404);
+        assert!(body.contains("no endpoint at '/'") && body.contains("try GET /state"), "{body}");
     }
 
     #[tokio::test]

@@ -105,7 +105,12 @@ async fn dispatch(context: Context, request: Request) -> Response {
             if let Some(answer) = endpoints::answer(&context, path, &head).await {
                 return answer;
             }
-            (StatusCode::NOT_FOUND, format!("no endpoint at '{full}'\n")).into_response()
+            let message = format!(
+                "no endpoint at '{}'; this is a Mezzo master: try GET /state, /health or /metrics, or run \
+                 `mezzo ps` to list the tasks\n",
+                head.uri.path()
+            );
+            (StatusCode::NOT_FOUND, message).into_response()
         }
     }
 }
