@@ -72,6 +72,7 @@ impl Log {
             founding: node.founding(),
             life: *uuid::Uuid::new_v4().as_bytes(),
             group: Arc::new(watch::Sender::new(node.group())),
+            membership: Arc::new(watch::Sender::new(node.membership())),
             leadership: Arc::default(),
             store: Arc::new(Mutex::new(Some(store))),
             arriving: Arc::default(),

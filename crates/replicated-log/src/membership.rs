@@ -40,6 +40,21 @@ impl MembershipChange {
     }
 }
 
+/// The latest committed membership that a node has applied.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    /// Log index of the last change, or 0 if there was no change.
+    pub index: u64,
+    pub members: ConfState,
+}
+
+impl Membership {
+    /// Returns the membership's log index if `node_id` is not a member, and 0 otherwise.
+    pub fn absent_at(&self, node_id: u64) -> u64 {
+        if is_member(&self.members, node_id) { 0 } else { self.index }
+    }
+}
+
 /// Returns whether `node_id` is a voter or a learner.
 pub(crate) fn is_member(members: &ConfState, node_id: u64) -> bool {
     members.voters.contains(&node_id) || members.learners.contains(&node_id)

@@ -21,6 +21,7 @@ mod membership_changes;
 mod messages;
 mod proposals;
 mod reads;
+mod removal;
 mod retention;
 mod state_transfers;
 mod status;
@@ -75,6 +76,8 @@ pub struct Node {
     /// changed and a new event is due.
     told_leader: Option<u64>,
     told_removed: bool,
+    /// Highest log index at which another node has reported a membership without this node, or 0; see `removal`.
+    absent_at: u64,
     /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
     /// second proposal in the same term.
     founding: Option<u64>,
@@ -128,6 +131,7 @@ impl Node {
             leading: None,
             told_leader: None,
             told_removed: false,
+            absent_at: 0,
             founding: None,
             delivered: applied,
             applied,

@@ -68,6 +68,10 @@ pub(crate) enum Command {
     Unreachable {
         node_id: u64,
     },
+    /// Another node reports that the committed membership at log index `index` does not include this node.
+    Absent {
+        index: u64,
+    },
     /// A snapshot was received in full.
     State(Spool),
 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::config::{Config, FoundingTag, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS};
 use crate::error::StateError;
+use crate::membership::Membership;
 use crate::queue::{Command, PeerMessage, Queue};
 use crate::records;
 use crate::spool::Spool;
@@ -56,6 +57,7 @@ pub struct Inbox {
     pub(crate) life: [u8; 16],
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
+    pub(crate) membership: Arc<watch::Sender<Membership>>,
     /// This node's role and known leader.
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
     /// The log's store, or `None` after the log has stopped. This handle is dropped before the event stream ends, so
@@ -170,6 +172,11 @@ impl Inbox {
     /// Reports that messages to `node_id` may have been lost.
     pub fn unreachable(&self, node_id: u64) {
         let _ = self.queue.command(Command::Unreachable { node_id });
+    }
+
+    /// Reports that the group's committed membership at log index `index` does not include this node.
+    pub(crate) fn absent_at(&self, index: u64) {
+        let _ = self.queue.command(Command::Absent { index });
     }
 
     /// Starts receiving a snapshot with its first frame.

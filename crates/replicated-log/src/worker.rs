@@ -151,6 +151,7 @@ impl Worker {
                     lost.push(node_id);
                 }
                 Command::Unreachable { node_id } => node.unreachable(node_id),
+                Command::Absent { index } => node.note_absence(index),
                 Command::State(state) => node.restore(state, &mut emit)?,
             }
         }
@@ -227,11 +228,15 @@ impl Worker {
         self.sync()
     }
 
-    /// Sends the buffered events to the application, and publishes the group id, the status and the leadership.
+    /// Sends the buffered events to the application, and publishes the group id, the membership, the status and the
+    /// leadership.
     fn publish(&mut self) {
         self.dispatcher.flush();
         if let Some(group) = self.node.group() {
             self.inbox.group.send_if_modified(|known| known.replace(group) != Some(group));
+        }
+        if self.inbox.membership.borrow().index != self.node.raw.store().conf_index() {
+            self.inbox.membership.send_replace(self.node.membership());
         }
         let status = self.node.status();
         let leadership = Leadership { role: status.role, leader: status.leader };

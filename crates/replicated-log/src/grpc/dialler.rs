@@ -179,8 +179,8 @@ impl Dialler {
         let mut next = None;
         loop {
             tokio::select! {
-                // Cancel-safe. The peer sends a second handshake message (`Hello`) when it learns its group id. If the
-                // peer ends its response stream, the connection counts as broken.
+                // Cancel-safe. The peer repeats its handshake message (`Hello`) when it learns its group id or applies
+                // this node's removal. If the peer ends its response stream, the connection counts as broken.
                 answer = answers.message() => match answer {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive(&self.inbox, &hello) {

@@ -20,6 +20,7 @@ pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
         founding: founding.map(|tag| Bytes::copy_from_slice(&tag.0)).unwrap_or_default(),
         about: Bytes::copy_from_slice(&inbox.config.about),
         life: Bytes::copy_from_slice(&inbox.life),
+        absent_at: inbox.membership.borrow().absent_at(to),
     }
 }
 
@@ -85,12 +86,14 @@ impl LocalIdentity {
 }
 
 /// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and
-/// the remedy.
+/// the remedy. Passes a reported absence from the membership to the log.
 pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     LocalIdentity::of(inbox).check(hello)?;
     let from = hello.from;
-    if inbox.group().is_none() {
-        return Ok(());
+    let Some(group) = inbox.group() else { return Ok(()) };
+    // Log indexes are comparable only within one group.
+    if hello.absent_at > 0 && hello.group[..] == group.0[..] {
+        inbox.absent_at(hello.absent_at);
     }
     if !hello.group.is_empty() {
         inbox.meet(from, &hello.life);
@@ -128,8 +131,7 @@ mod tests {
 
     fn hello(group: &[u8], founding: &[u8]) -> Hello {
         let [group, founding] = [group, founding].map(Bytes::copy_from_slice);
-        let about = Bytes::new();
-        Hello { protocol: PROTOCOL, group, from: 1, to: 2, founding, about, life: Bytes::new() }
+        Hello { protocol: PROTOCOL, group, from: 1, to: 2, founding, ..Hello::default() }
     }
 
     #[test]

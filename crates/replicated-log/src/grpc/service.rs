@@ -26,8 +26,8 @@ pub fn service(inbox: Inbox) -> ReplicatedLogServer<impl ReplicatedLog> {
 /// Timeout between two snapshot frames.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Capacity of the channel for the responses on one stream. A stream has at most three responses: this node's `Hello`,
-/// a second `Hello` once this node learns its group id, and a final error.
+/// Capacity of the channel for the responses on one stream. Three responses do not wait for space: this node's `Hello`,
+/// a second `Hello` once this node learns its group id, and a final error. Reports of the caller's absence wait.
 const ANSWERS: usize = 4;
 
 /// Error text for a process whose log has stopped.
@@ -88,11 +88,14 @@ async fn listen(
     answers: &mpsc::Sender<Result<Hello, Status>>,
 ) -> Result<(), Status> {
     let mut is_introduced = !welcome.group.is_empty();
-    // This send cannot fail for lack of space: the channel has room for all responses.
+    let mut reported_at = welcome.absent_at;
+    let mut membership = inbox.membership.subscribe();
+    // This send cannot fail for lack of space: the channel is empty.
     let _ = answers.try_send(Ok(welcome));
     let (ended, founded) = (inbox.ended(), inbox.founded());
     tokio::pin!(ended, founded);
     loop {
+        let absent_at = membership.borrow_and_update().absent_at(said.from);
         let next = tokio::select! {
             // Cancel-safe: if `incoming.next()` is cancelled, the message stays in the stream.
             next = incoming.next() => next,
@@ -102,6 +105,15 @@ async fn listen(
                 is_introduced = true;
                 check(inbox, &said)?;
                 let _ = answers.try_send(Ok(hello(inbox, said.from)));
+                continue;
+            }
+            // Cancel-safe: a cancelled `changed` does not mark the membership as seen.
+            Ok(()) = membership.changed() => continue,
+            // Report the caller's absence from the membership on the caller's own stream, because this node may no
+            // longer have a connection to a removed node. Cancel-safe: the report stays due until it is sent.
+            Ok(place) = answers.reserve(), if absent_at > reported_at => {
+                reported_at = absent_at;
+                place.send(Ok(hello(inbox, said.from)));
                 continue;
             }
             // The log has stopped. Cancel-safe: the same pinned future is polled in each iteration.

@@ -18,7 +18,7 @@ impl Node {
     /// memory when it starts an election.
     pub fn campaign(&mut self) -> Result<(), LogError> {
         self.settle_writes()?;
-        if self.raw.raft.promotable() {
+        if self.raw.raft.promotable() && !self.is_removed() {
             self.raw.campaign().map_err(raft_failed)?;
         }
         self.election.note_term(self.raw.raft.term);

@@ -7,7 +7,6 @@ use super::Node;
 use crate::effect::{Effect, Emit};
 use crate::error::LogError;
 use crate::event::{DropReason, LogEvent};
-use crate::membership::is_member;
 use crate::records;
 
 impl Node {
@@ -85,8 +84,7 @@ impl Node {
     }
 
     pub(super) fn notify_removed(&mut self, emit: Emit<'_>) {
-        let members = self.raw.store().members();
-        let is_removed = !members.voters.is_empty() && !is_member(members, self.config.node_id);
+        let is_removed = self.is_removed();
         if is_removed && !self.told_removed {
             emit(Effect::Tell(LogEvent::Removed));
         }

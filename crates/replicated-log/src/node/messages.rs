@@ -51,6 +51,8 @@ impl Node {
                 self.ask_for_state(&message, emit);
                 return Ok(());
             }
+            // A deposed leader may still try to transfer its leadership to a removed node.
+            Some(MessageType::MsgTimeoutNow) if self.is_removed() => return Ok(()),
             Some(
                 MessageType::MsgAppend
                 | MessageType::MsgAppendResponse

@@ -56,8 +56,8 @@ impl Node {
 
     /// Reports the pending proposals as uncertain if this node may never learn their outcome. That is the case if the
     /// node was removed from the group, or if it has had no leader for [`ABANDON_AFTER_TIMEOUTS`] election timeouts.
-    /// The second condition covers a node that was removed during a network partition, because such a node never learns
-    /// of its removal.
+    /// The second condition covers a node that was removed during a network partition, because such a node cannot learn
+    /// of its removal until the partition ends.
     pub(super) fn abandon_proposals(&mut self, emit: Emit<'_>) {
         if self.leader().is_some() {
             self.election.note_leader();

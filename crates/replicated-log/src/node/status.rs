@@ -14,8 +14,8 @@ impl Node {
         let role = match raft.state {
             StateRole::Leader => Role::Leader,
             _ if members.voters.is_empty() => Role::Joining,
+            _ if self.is_removed() => Role::Removed,
             _ if members.learners.contains(&node_id) => Role::Learner,
-            _ if !members.voters.contains(&node_id) => Role::Removed,
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };

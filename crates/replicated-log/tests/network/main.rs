@@ -3,5 +3,6 @@
 mod counter;
 mod foundings;
 mod node;
+mod removal;
 mod three_nodes;
 mod tls;

@@ -152,6 +152,11 @@ impl Node {
         }
     }
 
+    /// Closes this node's outgoing connection to node `id`.
+    pub fn disconnect(&self, id: u64) {
+        self.peers.remove(id);
+    }
+
     pub fn status(&self) -> Status {
         self.log().status()
     }

@@ -98,8 +98,9 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     });
     world.run_ticks(2);
     assert!(world.clients.is_waiting(token));
-    // The new leader sends nothing to a master outside its group. So the former leader never learns of its removal or
-    // of the outcome of its write, and keeps campaigning. `settle` checks that it answers the write anyway.
+    // The new leader sends nothing to a master outside its group, and the simulated network has no handshake that
+    // could report the removal. So the former leader never learns of its removal or of the outcome of its write, and
+    // keeps campaigning. `settle` checks that it answers the write anyway.
     world.settle();
     assert_eq!(world.status(former).role, Role::Candidate);
 }
