@@ -11,10 +11,10 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::wiretap::Said;
+use crate::wiretap::RecordedMessage;
 
 /// Compares the recorded traffic with the transcript file `name`.
-pub fn check(name: &str, said: &[Said]) {
+pub fn check(name: &str, said: &[RecordedMessage]) {
     let path: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "conformance", "transcripts", &format!("{name}.txt")]
             .iter()
@@ -39,12 +39,12 @@ pub fn check(name: &str, said: &[Said]) {
     }
 }
 
-fn transcript(said: &[Said]) -> String {
+fn transcript(said: &[RecordedMessage]) -> String {
     let mut names = Names::default();
     let mut out = String::new();
     for one in said {
         match one {
-            Said::Call { what, body, code, answer } => {
+            RecordedMessage::Call { what, body, code, answer } => {
                 let body = body.clone().map(|body| names.of("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
@@ -54,8 +54,8 @@ fn transcript(said: &[Said]) -> String {
                     if refused { format!(": {}", names.in_text(answer)) } else { String::new() };
                 let _ = writeln!(out, "> {what}{body}\n  = {code}{answer}");
             }
-            Said::Event(event) if event["type"] == "HEARTBEAT" => {}
-            Said::Event(event) => {
+            RecordedMessage::Event(event) if event["type"] == "HEARTBEAT" => {}
+            RecordedMessage::Event(event) => {
                 let _ = writeln!(out, "< {}", names.of("", event.clone()));
             }
         }

@@ -8,14 +8,14 @@ use serde_json::Value;
 
 /// A recorded call or event. They are ordered by start time.
 #[derive(Debug, Clone)]
-pub enum Said {
+pub enum RecordedMessage {
     /// A client's call: method and path, the body if it is JSON, and the response once it has arrived.
     Call { what: String, body: Option<Value>, code: Option<u16>, answer: String },
     /// An event that the daemon sent on a stream.
     Event(Value),
 }
 
-type Record = Arc<Mutex<Vec<Said>>>;
+type Record = Arc<Mutex<Vec<RecordedMessage>>>;
 
 /// A relay to a daemon. Connections are relayed until either side closes.
 pub struct Wiretap {
@@ -46,12 +46,12 @@ impl Wiretap {
     }
 
     /// Returns the traffic recorded so far.
-    pub fn said(&self) -> Vec<Said> {
+    pub fn said(&self) -> Vec<RecordedMessage> {
         lock(&self.record).clone()
     }
 }
 
-fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<Said>> {
+fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<RecordedMessage>> {
     record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -115,7 +115,7 @@ fn hear_calls(heard: &mut Vec<u8>, record: &Record, calls: &mut Vec<usize>) {
         let what = lines[0].trim_end_matches(" HTTP/1.1").to_owned();
         let mut record = lock(record);
         calls.push(record.len());
-        record.push(Said::Call { what, body, code: None, answer: String::new() });
+        record.push(RecordedMessage::Call { what, body, code: None, answer: String::new() });
         drop(record);
         heard.drain(..end);
     }
@@ -136,7 +136,7 @@ fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls:
             if let Some(begin) = chunk.iter().position(|byte| *byte == b'\n') {
                 let event =
                     serde_json::from_slice(&chunk[begin + 1..]).expect("the JSON should parse");
-                lock(record).push(Said::Event(event));
+                lock(record).push(RecordedMessage::Event(event));
             }
             *chunked = size > 0;
             heard.drain(..end);
@@ -151,7 +151,8 @@ fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls:
         let status = lines[0].split(' ').nth(1).and_then(|code| code.parse().ok());
         let text = String::from_utf8_lossy(&heard[begin..end]).into_owned();
         if !calls.is_empty()
-            && let Some(Said::Call { code, answer, .. }) = lock(record).get_mut(calls.remove(0))
+            && let Some(RecordedMessage::Call { code, answer, .. }) =
+                lock(record).get_mut(calls.remove(0))
         {
             *code = status;
             *answer = text;

@@ -297,7 +297,7 @@ fn rejects_agent_with_unknown_credential() {
 fn masters_authenticate_each_other() {
     let keys = Keys::new();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let complaint = masters.complaint(
+    let complaint = masters.startup_error(
         0,
         &[],
         &["--initial-cluster=a:1,b:1", &keys.flag("credentials", "known")],

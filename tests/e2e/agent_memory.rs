@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::offer::{self, operation};
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Event, Framework, Scheduler};
-use mezzo_tests::{Cluster, Options, patience};
+use mezzo_tests::{Cluster, Options, scaled_timeout};
 
 use crate::framework::scalar;
 
@@ -102,7 +102,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
             }
         }
     };
-    tokio::time::timeout(patience(120), attack)
+    tokio::time::timeout(scaled_timeout(120), attack)
         .await
         .expect("most tasks should be refused in time");
     let peak = peak_kib(cluster.agent_pid().expect("the agent should be running"));

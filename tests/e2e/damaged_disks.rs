@@ -9,7 +9,7 @@ use mezzo_sdk::v1::task_status::Reason;
 use mezzo_store::{Batch, Layout, Store};
 use mezzo_tests::{Cluster, Disk, Options};
 
-use crate::disks::{SMALL, damage_log, ends_well, tell, until_told};
+use crate::disks::{SMALL, assert_expected_exit, create_go_file, damage_log, script_until_go_file};
 use crate::framework::{Probe, task};
 use crate::sandbox::sandboxes;
 
@@ -22,14 +22,14 @@ async fn task_survives_work_dir_faults() {
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     meets_another_cluster(&mut cluster);
     has_a_torn_log(&mut cluster);
     may_not_write(&mut cluster);
     has_a_damaged_log(&mut cluster, &mut probe).await;
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
 }
 
 /// Restarts the master with an empty work directory, which creates a new cluster. That master rejects the agent. The
@@ -166,7 +166,7 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start with a separate sandbox disk");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     // The task also uses up all inodes. Filling the data blocks is not enough, because ext4 keeps some blocks in
     // reserve, so the agent could still create a sandbox directory.
@@ -196,8 +196,8 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
         .expect("the wait should succeed");
     let after = probe.run_on_new_offers("after", "true").await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
 }
 
 /// The agent treats an exhausted disk quota like a full disk: it keeps responding. Once there is space, it restarts
@@ -215,7 +215,7 @@ async fn agent_recovers_from_exhausted_quota() {
     cluster.start_agent().expect("the agent should start");
     let pid = cluster.agent_pid();
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     probe.launch(task("doomed").shell("sleep 1000"));
     let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
@@ -249,7 +249,7 @@ async fn agent_recovers_from_exhausted_quota() {
     let mut kill = cluster.mezzo_in_background(&["kill", "doomed"]).expect("mezzo should start");
     probe.until_seen("the task is killed", || !Path::new(&process).exists()).await;
 
-    tell(&cluster);
+    create_go_file(&cluster);
     disk.free().expect("the disk space should be freed");
     let back = |cluster: &Cluster| {
         let health = cluster.get(cluster.agent_address(), "/health").ok()?;
@@ -259,7 +259,7 @@ async fn agent_recovers_from_exhausted_quota() {
     cluster.wait("the agent to re-register", back).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
     assert!(cluster.logs().contains("ran out of disk space or quota"), "{}", cluster.logs());
-    ends_well(&mut probe, "runs").await;
+    assert_expected_exit(&mut probe, "runs").await;
     kill.wait().expect("`mezzo kill` should exit");
     for id in many {
         probe.ending(&id).await;

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Instant;
 
-use mezzo_tests::{end_of, first_line, output, patience};
+use mezzo_tests::{end_of, first_line, output, scaled_timeout};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -106,7 +106,7 @@ fn dev_recovers_tasks_after_forced_exit() {
     let (mut dev, address) = start();
     // The restarted `mezzo dev` may report that it is ready before its agent has re-registered. So poll until the
     // master lists the task again.
-    let deadline = Instant::now() + patience(60);
+    let deadline = Instant::now() + scaled_timeout(60);
     while !run(&address, &["ps"]).contains("stubborn") {
         assert!(Instant::now() < deadline, "timed out waiting for the task");
     }

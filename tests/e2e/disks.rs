@@ -13,17 +13,17 @@ use crate::framework::{Probe, task};
 pub(crate) const SMALL: u64 = 96;
 
 /// Returns a task command that runs until the file `go` exists in the cluster's directory.
-pub(crate) fn until_told(cluster: &Cluster) -> String {
+pub(crate) fn script_until_go_file(cluster: &Cluster) -> String {
     let go = cluster.directory().join("go");
     format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display())
 }
 
-pub(crate) fn tell(cluster: &Cluster) {
+pub(crate) fn create_go_file(cluster: &Cluster) {
     fs::write(cluster.directory().join("go"), "").expect("the write should succeed");
 }
 
-/// Waits for a task to end and checks that it has the exit code of [`until_told`].
-pub(crate) async fn ends_well(probe: &mut Probe, id: &str) {
+/// Waits for a task to end and checks that it has the exit code of [`script_until_go_file`].
+pub(crate) async fn assert_expected_exit(probe: &mut Probe, id: &str) {
     let status = probe.ending(id).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{status:?}");
 }
@@ -44,7 +44,7 @@ pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 /// daemons resume without a restart once there is space.
 async fn full(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     disk.fill().expect("the disk should fill up");
     let refused = probe.run(task("refused").shell("true")).await;
@@ -52,8 +52,8 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
     assert!(refused.message().contains("new work is rejected"), "{refused:?}");
     let health = cluster.get(&address, "/health").expect("GET should succeed");
     assert!(health.contains("free some space there"), "{health}");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
     disk.free().expect("the disk space should be freed");
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
@@ -116,7 +116,7 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     break_it(&disk);
     probe.launch(task("shows it").shell("true"));
@@ -141,8 +141,8 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     };
     repair(&disk);
     cluster.start_agent().expect("the agent should restart");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ fn damage(store: &Path) {
 async fn repaired_agent_keeps_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let work_dir = cluster.agent_work_dir().display().to_string();
     let repair = |cluster: &Cluster, yes: &[&str]| {
@@ -198,15 +198,15 @@ async fn repaired_agent_keeps_tasks() {
     let (code, text) = repair(&cluster, &["--yes"]);
     assert!(code == Some(0) && text.contains("1 tasks, 1 containers"), "{text}");
     cluster.start_agent().expect("the agent should restart");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
 }
 
 #[tokio::test]
 async fn repaired_master_keeps_cluster() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     cluster.kill_master().expect("the master should be killed");
     damage(&cluster.master_work_dir().join("store"));
@@ -218,8 +218,8 @@ async fn repaired_master_keeps_cluster() {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("the damaged store is kept as"), "{text}");
     cluster.start_master().expect("the master should restart");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
 }
 
 /// Runs a command that must fail, and returns its stderr.
-fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
+fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
     assert!(!output.status.success(), "{arguments:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -39,10 +39,10 @@ fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
 #[test]
 fn run_explains_missing_program_and_out_of_memory_kill() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let said = complaint(&cluster, &["run", "--", "echo $HOME; ls"]);
+    let said = stderr_of_failure(&cluster, &["run", "--", "echo $HOME; ls"]);
     assert!(said.contains("program not found: 'echo $HOME; ls'"), "{said}");
     assert!(said.contains("use: -- sh -c 'echo $HOME; ls'"), "{said}");
-    let said = complaint(&cluster, &["run", "--mem=32", "--", "tail", "/dev/zero"]);
+    let said = stderr_of_failure(&cluster, &["run", "--mem=32", "--", "tail", "/dev/zero"]);
     assert!(said.contains("its limit of 32MB") && said.contains("--mem"), "{said}");
     assert!(!said.contains("STATISTICS"), "{said}");
 }
@@ -66,7 +66,7 @@ fn ps_lists_unschedulable_task_with_reason() {
 #[test]
 fn cli_shows_why_task_failed() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    complaint(&cluster, &["run", "--name=lost", "--uri=/absent/file", "--", "true"]);
+    stderr_of_failure(&cluster, &["run", "--name=lost", "--uri=/absent/file", "--", "true"]);
     assert!(mezzo(&cluster, &["ps", "--all"]).contains("/absent/file"));
     let history = mezzo(&cluster, &["explain", "task", "lost"]);
     assert!(history.contains("failed") && history.contains("/absent/file"), "{history}");
@@ -85,7 +85,7 @@ fn task_names_are_unique_among_live_tasks() {
     let run = ["run", "--detach", "--name=web", "--", "sleep", "1000"];
     for _ in 0..2 {
         mezzo(&cluster, &run);
-        let refused = complaint(&cluster, &run);
+        let refused = stderr_of_failure(&cluster, &run);
         assert!(refused.contains("web"), "{refused}");
         // `mezzo kill` also works if a finished task has the same name.
         mezzo(&cluster, &["kill", "web"]);

@@ -12,25 +12,25 @@ use mezzo_sdk::v1::offer::{self, operation};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Calls, Event, Events, Framework, Scheduler, is_terminal};
-use mezzo_tests::{Cluster, Options, patience, python};
+use mezzo_tests::{Cluster, Options, python, scaled_timeout};
 use prost::Message;
 
 use crate::framework::scalar;
 use crate::http::{Answer, JSON, PROTOBUF, request_to};
 
-const PATIENCE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 const EXECUTOR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/pymesos_executor.py");
 const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
 const PATH: &str = "/api/v1/executor";
 
 /// Builds the operation for the next offer, given its agent id.
-type Waiting = Box<dyn FnOnce(&v1::AgentId) -> offer::Operation + Send>;
+type OperationBuilder = Box<dyn FnOnce(&v1::AgentId) -> offer::Operation + Send>;
 
 /// A test framework with an executor. It records the events that it receives.
-struct Rig {
+struct TestFramework {
     calls: Calls,
     events: Events,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<OperationBuilder>,
     agent: Option<v1::AgentId>,
     updates: Vec<v1::TaskStatus>,
     messages: Vec<String>,
@@ -50,7 +50,7 @@ fn executor(command: &str) -> v1::ExecutorInfo {
 }
 
 /// Installs pymesos on first use and returns the test executor that is built on it.
-fn puppet() -> v1::ExecutorInfo {
+fn test_executor() -> v1::ExecutorInfo {
     let python = python("pymesos-0.3.15", Path::new(INSTALL)).expect("pymesos should be installed");
     executor(&format!("exec {} {EXECUTOR}", python.display()))
 }
@@ -66,14 +66,14 @@ fn task(id: &str, how: &str, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-impl Rig {
+impl TestFramework {
     async fn connect(cluster: &Cluster) -> Self {
         let framework =
             Framework::new("puppeteer", "root").failover_timeout(Duration::from_secs(600));
         let (calls, events) = Scheduler::connect(cluster.address(), framework)
             .await
             .expect("the framework should subscribe");
-        Rig {
+        TestFramework {
             calls,
             events,
             waiting: VecDeque::new(),
@@ -147,7 +147,7 @@ impl Rig {
                 }
             }
         };
-        if tokio::time::timeout(patience(PATIENCE_S), run).await.is_err() {
+        if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
                 "timed out waiting for {what}; updates: {:#?}; messages: {:?}; failures: {:?}",
                 self.updates, self.messages, self.failures
@@ -195,7 +195,7 @@ fn containers_of(cluster: &Cluster) -> BTreeSet<String> {
 
 /// Returns cluster options that give executors 15 seconds to reregister after an agent restart. Mesos' default is too
 /// short, because pymesos sleeps between its attempts.
-fn patient() -> Options {
+fn long_reregistration_timeout() -> Options {
     Options {
         agent_flags: vec!["--executor-reregistration-timeout=15secs".to_owned()],
         ..Options::default()
@@ -204,9 +204,10 @@ fn patient() -> Options {
 
 #[tokio::test]
 async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
-    let of = puppet();
-    let mut cluster = Cluster::start(patient()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let of = test_executor();
+    let mut cluster =
+        Cluster::start(long_reregistration_timeout()).expect("the cluster should start");
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch(&of, "quick", "finish").await;
     let registered = rig.until_said("registered puppet").await;
     let status = rig.until_ended("quick").await;
@@ -251,9 +252,9 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
 
 #[tokio::test]
 async fn pymesos_executor_receives_task_group_in_one_event() {
-    let of = puppet();
+    let of = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch_group(&of, &["left", "right"]).await;
     assert_eq!(rig.until_said("group").await, "group left right");
     rig.until_state("left", TaskState::TaskRunning).await;
@@ -272,9 +273,9 @@ async fn pymesos_executor_receives_task_group_in_one_event() {
 
 #[tokio::test]
 async fn executor_crash_fails_its_tasks() {
-    let of = puppet();
+    let of = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch(&of, "bystander", "wait").await;
     rig.until_state("bystander", TaskState::TaskRunning).await;
     rig.launch(&of, "culprit", "crash").await;
@@ -298,7 +299,7 @@ async fn kills_executor_that_never_subscribes() {
         ..Options::default()
     };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch(&executor("sleep 1000"), "unheard", "wait").await;
     let status = rig.until_ended("unheard").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
@@ -316,7 +317,7 @@ fn executors(cluster: &Cluster) -> serde_json::Value {
     serde_json::from_str(&answer.body()).expect("the JSON should parse")
 }
 
-fn by_hand(rig: &Rig, kind: call::Type) -> Call {
+fn by_hand(rig: &TestFramework, kind: call::Type) -> Call {
     Call {
         executor_id: v1::ExecutorId { value: "puppet".to_owned() },
         framework_id: rig.calls.framework_id().clone(),
@@ -333,7 +334,7 @@ fn send(cluster: &Cluster, call: &Call) -> Answer {
 #[tokio::test]
 async fn executor_endpoint_responds_like_mesos() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     let refused = |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
         for path in [PATH, "/slave(1)/api/v1/executor"] {
             let address = cluster.agent_address();
@@ -443,7 +444,7 @@ async fn executor_endpoint_responds_like_mesos() {
 #[tokio::test]
 async fn executor_sandbox_has_mesos_layout() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
     let status = rig.until_ended("t").await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated, "{status:?}");
@@ -458,7 +459,7 @@ async fn executor_sandbox_has_mesos_layout() {
 
 /// Returns the next message of a gRPC stream.
 async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
-    let read = tokio::time::timeout(patience(PATIENCE_S), stream.message()).await;
+    let read = tokio::time::timeout(scaled_timeout(TIMEOUT_S), stream.message()).await;
     read.expect("the agent should answer in time")
         .expect("the stream should not fail")
         .and_then(|read| read.message)
@@ -467,7 +468,7 @@ async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_
 #[tokio::test]
 async fn executor_api_works_over_grpc() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = Rig::connect(&cluster).await;
+    let mut rig = TestFramework::connect(&cluster).await;
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
     rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
     let address = format!("http://{}", cluster.agent_address());
@@ -481,7 +482,7 @@ async fn executor_api_works_over_grpc() {
     let request = |seq, call: &Call| ConnectRequest { seq, call: Some(call.clone()) };
     // Retry: the subscription fails until the launch has reached the agent.
     let mut opened = None;
-    for _ in 0..patience(PATIENCE_S).as_secs() * 10 {
+    for _ in 0..scaled_timeout(TIMEOUT_S).as_secs() * 10 {
         let (first, rest) = tokio::sync::mpsc::channel(8);
         first.send(request(1, &subscribe)).await.expect("the call should be sent");
         match client.connect(tokio_stream::wrappers::ReceiverStream::new(rest)).await {

@@ -8,9 +8,9 @@ use mezzo_sdk::v1::{self, TaskState, TaskStatus};
 use mezzo_sdk::{
     CallError, Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal,
 };
-use mezzo_tests::{Cluster, patience};
+use mezzo_tests::{Cluster, scaled_timeout};
 
-const PATIENCE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 /// Polling interval for conditions that no event signals.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -85,10 +85,10 @@ impl Probe {
                 self.take(event).await;
             }
         };
-        if tokio::time::timeout(patience(PATIENCE_S), run).await.is_err() {
+        if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
                 "waited {} s for {what}; updates: {:#?}",
-                patience(PATIENCE_S).as_secs(),
+                scaled_timeout(TIMEOUT_S).as_secs(),
                 self.updates
             );
         }
@@ -105,8 +105,8 @@ impl Probe {
                 }
             }
         };
-        let ended = tokio::time::timeout(patience(PATIENCE_S), run).await;
-        let (waited, updates) = (patience(PATIENCE_S).as_secs(), &self.updates);
+        let ended = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
+        let (waited, updates) = (scaled_timeout(TIMEOUT_S).as_secs(), &self.updates);
         assert!(ended.is_ok(), "waited {waited} s for {what}; updates: {updates:#?}");
     }
 

@@ -70,9 +70,9 @@ fn directory_of_nobody(cluster: &Cluster, name: &str) -> String {
     path.display().to_string()
 }
 
-struct Ended(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -129,11 +129,11 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
 }
 
 /// Starts a master as the unprivileged user `nobody`, on a free port.
-fn master_of_nobody(cluster: &Cluster) -> (Ended, String) {
+fn master_of_nobody(cluster: &Cluster) -> (KillOnDrop, String) {
     let work_dir = directory_of_nobody(cluster, "impostor");
     let mut command = as_nobody(cluster, &["master", "--port", "0", "--work-dir", &work_dir]);
     let mut master =
-        Ended(command.stdout(Stdio::piped()).spawn().expect("the process should start"));
+        KillOnDrop(command.stdout(Stdio::piped()).spawn().expect("the process should start"));
     let mut line = String::new();
     let output = master.0.stdout.take().expect("the output should be piped");
     BufReader::new(output).read_line(&mut line).expect("the master should print its ready line");
@@ -153,12 +153,12 @@ while True:
 ";
 
 /// Runs [`LISTEN`] as `nobody`, and returns the lines that it prints.
-fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
+fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
     let mut impostor = Command::new("setpriv");
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
     // Limit `PATH` to the system's Python, because the user `nobody` cannot run one in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
-    let mut impostor = Ended(impostor.spawn().expect("the process should start"));
+    let mut impostor = KillOnDrop(impostor.spawn().expect("the process should start"));
     let printed =
         BufReader::new(impostor.0.stdout.take().expect("the output should be piped")).lines();
     (impostor, printed.map(|line| line.expect("the line should be readable")))

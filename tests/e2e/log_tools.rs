@@ -8,7 +8,7 @@ use mezzo_tests::{Cluster, Masters, Options};
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
 
-use crate::disks::{damage_log, ends_well, tell, until_told};
+use crate::disks::{assert_expected_exit, create_go_file, damage_log, script_until_go_file};
 use crate::framework::{Probe, task};
 use crate::masters::{set_weight, weight};
 
@@ -92,7 +92,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     masters.end(other, SIGKILL).expect("the master should exit");
     let address = masters.address(survivor).to_owned();
     let refused = masters
-        .complaint(other, &["join", &address], &[])
+        .startup_error(other, &["join", &address], &[])
         .expect("the master should refuse to start");
     assert!(refused.contains("delete its work directory and join again"), "{refused}");
     masters.lose_disk(other).expect("the work directory should be deleted");
@@ -122,7 +122,7 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     });
     let cluster = masters.addresses();
     let refused = masters
-        .complaint(ill, &[], &["--initial-cluster", &cluster])
+        .startup_error(ill, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
@@ -167,8 +167,9 @@ fn rejects_duplicate_node_identity() {
     until_following(&mut masters, twin);
 
     let address = masters.address(leader).to_owned();
-    let refused =
-        masters.complaint(3, &["join", &address], &[]).expect("the master should refuse to start");
+    let refused = masters
+        .startup_error(3, &["join", &address], &[])
+        .expect("the master should refuse to start");
     assert!(refused.contains("this work directory is a copy"), "{refused}");
     masters.start(3, &[]).expect("the master should start");
     until_logged(&mut masters, "two processes run as node");
@@ -190,7 +191,7 @@ fn rejects_duplicate_node_identity() {
 async fn task_survives_master_restore_from_backup() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let file = cluster.directory().join("backup").display().to_string();
     let (code, text) = said(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
@@ -213,8 +214,8 @@ async fn task_survives_master_restore_from_backup() {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
     cluster.wait("the agent to re-register", back).expect("the wait should succeed");
-    tell(&cluster);
-    ends_well(&mut probe, "runs").await;
+    create_go_file(&cluster);
+    assert_expected_exit(&mut probe, "runs").await;
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), mezzo_sdk::v1::TaskState::TaskFinished, "{after:?}");
 }

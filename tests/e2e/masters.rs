@@ -191,7 +191,7 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let cluster = masters.addresses();
     let strangers = masters
-        .complaint(0, &[], &["--hostname", "elsewhere.example", "--initial-cluster", &cluster])
+        .startup_error(0, &[], &["--hostname", "elsewhere.example", "--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(strangers.contains("does not name this master"), "{strangers}");
     assert!(strangers.contains("elsewhere.example"), "{strangers}");
@@ -199,12 +199,12 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
     masters.start(0, &[]).expect("the master should start alone");
     masters.end(0, Signal::SIGTERM).expect("the master should exit");
     let grown = masters
-        .complaint(0, &[], &["--initial-cluster", &cluster])
+        .startup_error(0, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(grown.contains("error") && grown.contains("initial members"), "{grown}");
     // The error for an invalid join address shows the expected format.
     let nobody = masters
-        .complaint(1, &["join", "http://x"], &[])
+        .startup_error(1, &["join", "http://x"], &[])
         .expect("the master should refuse to start");
     assert!(nobody.contains("HOST:PORT"), "{nobody}");
 }

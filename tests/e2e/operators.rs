@@ -38,7 +38,7 @@ fn mezzo(cluster: &Cluster, arguments: &[&str]) {
 }
 
 /// Runs a `mezzo` command that must fail, and returns its stderr.
-fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
+fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
     assert!(!output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -58,10 +58,10 @@ fn weights_and_quotas_survive_master_restart() {
         "weight_infos": [{ "role": "eng", "weight": 2.5 }, { "role": "ops", "weight": 3.0 }] } });
     done(&cluster, &weights);
     mezzo(&cluster, &["weights", "set", "ops=1"]);
-    let bad = complaint(&cluster, &["weights", "set", "eng=-1"]);
+    let bad = stderr_of_failure(&cluster, &["weights", "set", "eng=-1"]);
     assert!(bad.contains("positive"), "{bad}");
     mezzo(&cluster, &["quota", "set", "eng", "--guarantee", "cpus:2", "--limit", "cpus:4;mem:512"]);
-    let bad = complaint(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
+    let bad = stderr_of_failure(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
     assert!(bad.contains("add up to cpus:65"), "{bad}");
     let nested = json!({ "type": "UPDATE_QUOTA", "update_quota": {
         "quota_configs": [{ "role": "eng/web" }] } });
@@ -98,7 +98,7 @@ async fn drain_continues_after_master_restart() {
     probe.until_running("stubborn").await;
     let (id, state) = agent(&cluster);
     assert_eq!(state, "active");
-    let unknown = complaint(&cluster, &["drain", "nobody"]);
+    let unknown = stderr_of_failure(&cluster, &["drain", "nobody"]);
     assert!(unknown.contains("knows no agent \"nobody\""), "{unknown}");
     mezzo(&cluster, &["drain", &id, "--max-grace", "2s"]);
     let own = cluster.agent_address().to_owned();
@@ -115,7 +115,7 @@ async fn drain_continues_after_master_restart() {
     probe.until_seen("the agent to clear its drain", || !drains()).await;
 
     mezzo(&cluster, &["reactivate", &id]);
-    let again = complaint(&cluster, &["reactivate", &id]);
+    let again = stderr_of_failure(&cluster, &["reactivate", &id]);
     assert!(again.contains("not deactivated"), "{again}");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
@@ -136,7 +136,7 @@ async fn maintenance_takes_machine_down_and_up() {
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
     let machine = "127.0.0.1";
-    let early = complaint(&cluster, &["maintenance", "start", machine]);
+    let early = stderr_of_failure(&cluster, &["maintenance", "start", machine]);
     assert!(early.contains("not part of a maintenance schedule"), "{early}");
     mezzo(&cluster, &["maintenance", "schedule", machine, "--in", "1h", "--for", "2h"]);
     let planned = mezzo_json(&cluster, &["maintenance", "schedule"]);

@@ -11,7 +11,7 @@ use crate::framework::{Probe, task, until_both_run};
 
 /// Returns cluster options with short timeouts. The master marks an agent unreachable after three seconds of missed
 /// pings, or two seconds after the agent disconnects.
-fn impatient() -> Options {
+fn short_timeouts() -> Options {
     let flags = [
         "--agent-ping-timeout=1secs",
         "--max-agent-ping-timeouts=3",
@@ -33,13 +33,13 @@ fn pid_of(cluster: &mut Cluster, file: &Path) -> String {
     cluster.wait("the task to write its process id", read).expect("the wait should succeed")
 }
 
-fn let_go(file: &Path) {
+fn signal_exit(file: &Path) {
     std::fs::write(file.with_extension("go"), "").expect("the write should succeed");
 }
 
 #[tokio::test]
 async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
-    let mut cluster = Cluster::start(impatient()).expect("the cluster should start");
+    let mut cluster = Cluster::start(short_timeouts()).expect("the cluster should start");
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
     let files = ["aware", "plain"].map(|name| cluster.directory().join(name));
@@ -72,7 +72,7 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let after = files.each_ref().map(|file| pid_of(&mut cluster, file));
     assert_eq!(after, before, "the tasks should be the same processes");
 
-    files.iter().for_each(|file| let_go(file));
+    files.iter().for_each(|file| signal_exit(file));
     let status = aware.until_state("aware", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     let status = plain.until_state("plain", TaskState::TaskFailed).await;
@@ -81,7 +81,7 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
 
 #[tokio::test]
 async fn crashed_agent_returns_after_being_marked_unreachable() {
-    let mut cluster = Cluster::start(impatient()).expect("the cluster should start");
+    let mut cluster = Cluster::start(short_timeouts()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
     probe.launch(task("waits").shell(waits(&file)));
@@ -90,7 +90,7 @@ async fn crashed_agent_returns_after_being_marked_unreachable() {
     cluster.kill_agent().expect("the agent should be killed");
     probe.until_state("waits", TaskState::TaskUnreachable).await;
     // The task ends while its agent is down.
-    let_go(&file);
+    signal_exit(&file);
     cluster.start_agent().expect("the agent should restart");
     let status = probe.until_state("waits", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
@@ -168,7 +168,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("0.1 of 65"), "{listed}");
-    let_go(&file);
+    signal_exit(&file);
     let status = probe.ending("waits").await;
     assert_eq!(
         status.termination.and_then(|t| t.exit_code),

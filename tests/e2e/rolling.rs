@@ -14,12 +14,12 @@ use crate::failover::has_agent;
 use crate::framework::{Probe, task};
 
 /// A master of the older release.
-struct Older {
+struct OlderRelease {
     program: Option<PathBuf>,
     flags: Vec<&'static str>,
 }
 
-impl Older {
+impl OlderRelease {
     fn find() -> Self {
         let program = std::env::var_os("MEZZO_PREVIOUS").map(PathBuf::from);
         let flags = match program {
@@ -43,7 +43,7 @@ fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_raises_format_and_keeps_tasks() {
-    let older = Older::find();
+    let older = OlderRelease::find();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let list = masters.addresses();
     let newer = ["--initial-cluster", &list, "--root-submissions"];
@@ -96,12 +96,13 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     masters.end(old, Signal::SIGTERM).expect("the master should exit");
     masters.set_program(old, older.program.clone());
     let flags = [&newer[..], &older.flags].concat();
-    let refused = masters.complaint(old, &[], &flags).expect("the master should refuse to start");
+    let refused =
+        masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
     assert!(refused.contains("format 2"), "{refused}");
     masters.lose_disk(old).expect("the work directory should be deleted");
     let others = masters.address(leader).to_owned();
     let refused = masters
-        .complaint(old, &["join", &others], &older.flags)
+        .startup_error(old, &["join", &others], &older.flags)
         .expect("the master should refuse to start");
     assert!(refused.contains("the cluster uses registry format 2"), "{refused}");
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
 
-use crate::disks::{SMALL, ends_well, tell, until_told};
+use crate::disks::{SMALL, assert_expected_exit, create_go_file, script_until_go_file};
 use crate::framework::{Probe, task};
 
 /// Master and agent consider each other lost after `PINGS` missed pings at this interval.
@@ -31,7 +31,7 @@ fn stuck_for(health: &str) -> Option<f64> {
 /// master and agent. Work that needs the disk must wait, but both daemons must keep responding.
 async fn slow(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("runs").shell(until_told(&cluster)));
+    probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let throttle =
         Throttle::put(daemon.pid, &daemon.disk).expect("the disk throttle should be set up");
@@ -40,14 +40,14 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(3), "{status:?}");
 
     throttle.set(Speed::Stuck).expect("the disk speed should be set");
-    tell(&cluster);
+    create_go_file(&cluster);
     probe.launch(task("waits").shell("exit 4"));
     let address = daemon.address;
-    let patience = (PING * (PINGS + 1)).as_secs_f64();
+    let agent_timeout_s = (PING * (PINGS + 1)).as_secs_f64();
     let looking = tokio::task::spawn_blocking(move || {
         let health = cluster.wait("the disk to be stuck for a while", |cluster| {
             let health = cluster.get(&address, "/health").ok()?;
-            (stuck_for(&health)? > patience).then_some(health)
+            (stuck_for(&health)? > agent_timeout_s).then_some(health)
         });
         (health, cluster.master_metric("master/slaves_active"), cluster, address)
     });
@@ -68,7 +68,7 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     );
 
     throttle.set(Speed::Full).expect("the disk speed should be set");
-    ends_well(&mut probe, "runs").await;
+    assert_expected_exit(&mut probe, "runs").await;
     let status = probe.ending("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(4), "{status:?}");
     let after = probe.run(task("after").shell("true")).await;

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
-use mezzo_tests::{Cluster, Options, patience};
+use mezzo_tests::{Cluster, Options, scaled_timeout};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -19,12 +19,12 @@ const PAGE: &str = include_str!("web_pages.html");
 const BROWSER_S: u64 = 120;
 
 /// A received HTTP request: its request line and headers, and the connection from which its body can be read.
-struct Received {
+struct HttpRequest {
     head: String,
     reader: BufReader<TcpStream>,
 }
 
-impl Received {
+impl HttpRequest {
     fn read(stream: TcpStream) -> std::io::Result<Self> {
         let (mut head, mut reader) = (String::new(), BufReader::new(stream));
         while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head)? > 0 {}
@@ -52,14 +52,16 @@ impl Received {
 }
 
 /// Starts a server with one thread per connection. It runs until the test process exits.
-fn listen(answer: impl Fn(Received) -> std::io::Result<()> + Clone + Send + 'static) -> SocketAddr {
+fn listen(
+    answer: impl Fn(HttpRequest) -> std::io::Result<()> + Clone + Send + 'static,
+) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     let address = listener.local_addr().expect("the socket should have an address");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let answer = answer.clone();
             // Ignore errors: a browser may close a connection at any time.
-            std::thread::spawn(move || Received::read(stream).and_then(answer));
+            std::thread::spawn(move || HttpRequest::read(stream).and_then(answer));
         }
     });
     address
@@ -136,7 +138,7 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     let profile = cluster.directory().join(format!("browser-{host}"));
     let browser = Browser::open(&format!("http://{host}:{}/page", site.port()), &profile);
     let report =
-        reports.recv_timeout(patience(BROWSER_S)).expect("the page should send its report");
+        reports.recv_timeout(scaled_timeout(BROWSER_S)).expect("the page should send its report");
     (browser, serde_json::from_str(&report).expect("the JSON should parse"))
 }
 

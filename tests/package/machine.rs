@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A container that runs systemd. Dropping it stops the container.
 pub struct Machine {
@@ -89,7 +89,7 @@ impl Machine {
 
     /// Polls `look` until it returns a value. Fails on timeout or if the machine exits.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Self) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while Instant::now() < end {
             if let Some(seen) = look(self) {
                 return Ok(seen);
@@ -110,7 +110,7 @@ impl Machine {
             0 => String::new(),
             _ => text(&self.run(&["journalctl", "--no-pager", "--lines=60"])?.stdout),
         };
-        bail!("waited {} s for {what}: {journal}", PATIENCE.as_secs())
+        bail!("waited {} s for {what}: {journal}", TIMEOUT.as_secs())
     }
 
     /// Copies a file from the host into the machine.
@@ -147,7 +147,7 @@ impl Drop for Machine {
             let (mountpoint, kind) = (fields.next()?, fields.next()?);
             kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.group))
         });
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         for group in groups {
             // A cgroup is busy until its last process has exited.
             while group.is_dir() && !remove(&group) && Instant::now() < end {

@@ -13,11 +13,11 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::leftovers::Leftovers;
-use crate::patience::{end_of, first_line, output, patience};
-use crate::strike::Daemon;
+use crate::processes::Daemon;
+use crate::timeouts::{end_of, first_line, output, scaled_timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const PATIENCE_S: u64 = 60;
+const TIMEOUT_S: u64 = 60;
 
 /// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining arguments.
 const BOOT_ID_OVER: &str = r#"mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@""#;
@@ -269,7 +269,7 @@ impl Cluster {
     /// Waits for the agent to exit on its own.
     pub fn agent_ended(&mut self) -> Result<std::process::ExitStatus> {
         let mut agent = self.agent.take().context("the agent is not running")?;
-        let end = Instant::now() + patience(PATIENCE_S);
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < end {
             if let Some(status) = agent.try_wait().context("cannot get the agent's exit status")? {
                 return Ok(status);
@@ -277,13 +277,17 @@ impl Cluster {
             std::thread::sleep(POLL_INTERVAL);
         }
         self.agent = Some(agent);
-        bail!("waited {} s for the agent to end: {}", patience(PATIENCE_S).as_secs(), self.logs())
+        bail!(
+            "waited {} s for the agent to end: {}",
+            scaled_timeout(TIMEOUT_S).as_secs(),
+            self.logs()
+        )
     }
 
     /// Kills everything that a reboot would end: the agent, its tasks and its launcher.
     pub fn kill_host(&mut self) -> Result<()> {
         self.kill_agent()?;
-        let end = Instant::now() + patience(PATIENCE_S);
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < end {
             let left = self.leftovers.processes();
             let master = self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok());
@@ -337,7 +341,7 @@ impl Cluster {
 
     /// Polls `look` until it returns a value. Fails on timeout or if a daemon exits.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Cluster) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + patience(PATIENCE_S);
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < end {
             if let Some(seen) = look(self) {
                 return Ok(seen);
@@ -351,7 +355,7 @@ impl Cluster {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}: {}", patience(PATIENCE_S).as_secs(), self.logs())
+        bail!("waited {} s for {what}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
     }
 
     /// Returns the agent's root cgroup in each hierarchy.
@@ -492,7 +496,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
 /// Sends a GET request and returns the response body.
 pub fn http_get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(patience(PATIENCE_S)))?;
+    stream.set_read_timeout(Some(scaled_timeout(TIMEOUT_S)))?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;

@@ -8,10 +8,10 @@ use mezzo_agent_sys::BpfMap;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::patience::patience;
+use crate::timeouts::scaled_timeout;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const PATIENCE_S: u64 = 20;
+const TIMEOUT_S: u64 = 20;
 
 /// Finds and removes what one cluster leaves on the machine. Recognises the cluster by its directory, which appears in
 /// the command lines of its processes, and by the name of its root cgroup.
@@ -65,7 +65,7 @@ impl Leftovers {
 
     /// Kills the cluster's processes and removes its cgroups and pinned eBPF objects.
     pub(crate) fn remove(&self) {
-        let end = Instant::now() + patience(PATIENCE_S);
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         loop {
             let left = self.processes();
             if left.is_empty() || Instant::now() > end {

@@ -13,10 +13,10 @@ use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use crate::cluster::{binary, http_get};
-use crate::patience::{end_of, first_line, output, patience};
+use crate::timeouts::{end_of, first_line, output, scaled_timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const PATIENCE_S: u64 = 60;
+const TIMEOUT_S: u64 = 60;
 
 /// Masters by index, each with a fixed address and directory. On drop, they are killed and their files removed.
 pub struct Masters {
@@ -126,7 +126,12 @@ impl Masters {
     }
 
     /// Runs a master that is expected to fail at startup, and returns its stderr.
-    pub fn complaint(&mut self, index: usize, first: &[&str], flags: &[&str]) -> Result<String> {
+    pub fn startup_error(
+        &mut self,
+        index: usize,
+        first: &[&str],
+        flags: &[&str],
+    ) -> Result<String> {
         let mut command = self.command(index, first, flags)?;
         let Output { status, stderr, .. } = output(&mut command)?;
         let stderr = String::from_utf8_lossy(&stderr).into_owned();
@@ -185,14 +190,14 @@ impl Masters {
 
     /// Polls `look` until it returns a value or the timeout expires.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Masters) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + patience(PATIENCE_S);
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < end {
             if let Some(seen) = look(self) {
                 return Ok(seen);
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}: {}", patience(PATIENCE_S).as_secs(), self.logs())
+        bail!("waited {} s for {what}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
     }
 
     /// Returns the last lines of each master's log.

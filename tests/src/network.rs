@@ -114,7 +114,9 @@ mod tests {
                 UdpSocket::bind((Network::address(number), 1000)).expect("a port should be free")
             };
             let socket = network.host(number).run(bind);
-            socket.set_read_timeout(Some(crate::patience(20))).expect("the timeout should be set");
+            socket
+                .set_read_timeout(Some(crate::scaled_timeout(20)))
+                .expect("the timeout should be set");
             socket
         });
         let send = |from: usize, to: usize, word: &[u8]| {

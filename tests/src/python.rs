@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::patience::output;
+use crate::timeouts::output;
 
 /// Returns the interpreter of the virtual environment `name`, which is cached in the target directory. The script
 /// `install` receives the environment's directory and populates it on first use.

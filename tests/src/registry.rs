@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::patience::{output, patience};
+use crate::timeouts::{output, scaled_timeout};
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
 
@@ -57,7 +57,7 @@ impl Registry {
             .stderr(log);
         let process = serve.spawn().context("cannot start docker-registry")?;
         let registry = Registry { directory, process, address };
-        let end = Instant::now() + patience(60);
+        let end = Instant::now() + scaled_timeout(60);
         while TcpStream::connect(&registry.address).is_err() {
             ensure!(Instant::now() < end, "the registry does not listen: {}", registry.log());
             std::thread::sleep(Duration::from_millis(10));

@@ -14,7 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::patience;
+use crate::scaled_timeout;
 
 /// The server JAR of the Debian package.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
@@ -175,7 +175,7 @@ impl Ensemble {
     /// # Errors
     /// Fails with the last lines of its log if a server is not ready within a minute.
     pub fn wait_until_it_serves(&self) -> Result<()> {
-        let deadline = Instant::now() + patience(60);
+        let deadline = Instant::now() + scaled_timeout(60);
         for number in (0..self.servers.len()).filter(|n| self.servers[*n].running.is_some()) {
             while self.mode(number).is_none() {
                 if Instant::now() > deadline {

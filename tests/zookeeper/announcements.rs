@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_replicated_log_election::Detector;
 use mezzo_tests::zookeeper::Ensemble;
 
-use crate::valve::{Flow, Valve};
+use crate::proxy::{Flow, PausableProxy};
 use crate::{address, announce, finds, is_order, leads, until};
 
 const LONG: Duration = Duration::from_secs(30);
@@ -52,14 +52,14 @@ async fn raft_leader_is_always_listed_first() {
 async fn hung_leader_loses_its_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let valve = Valve::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", valve.address);
+    let proxy = PausableProxy::before(ensemble.server(0)).await;
+    let through = format!("zk://{}/mezzo", proxy.address);
     let (hanging, other) = (announce(&through, 1, SHORT), announce(&url, 2, LONG));
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     // Stop the traffic without closing the connection. ZooKeeper removes the znode once the session times out.
-    valve.set(Flow::Stopped);
+    proxy.set(Flow::Stopped);
     until(other.status(), "the hung master's node is removed", is_order(&[2])).await;
     let lost = until(hanging.status(), "the hung master notices the lost session", |status| {
         status.order.is_none()
@@ -67,7 +67,7 @@ async fn hung_leader_loses_its_node() {
     .await;
     assert!(lost.problem.is_some());
     // Resume the traffic. No other master became leader in the meantime, so master 1 is listed first again.
-    valve.set(Flow::Open);
+    proxy.set(Flow::Open);
     until(other.status(), "master 1 is listed first again", leads(1, 2)).await;
     until(hanging.status(), "master 1 no longer reports a problem", |status| {
         status.problem.is_none()
@@ -79,15 +79,15 @@ async fn hung_leader_loses_its_node() {
 async fn new_leader_does_not_wait_for_old_session_to_expire() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let valve = Valve::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", valve.address);
+    let proxy = PausableProxy::before(ensemble.server(0)).await;
+    let through = format!("zk://{}/mezzo", proxy.address);
     let (dead, next) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
     let detector = Detector::parse(&url).expect("the URL should be valid");
     dead.lead();
     next.follow();
     until(next.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     finds(&detector, 1).await;
-    valve.set(Flow::Stopped);
+    proxy.set(Flow::Stopped);
     let moved = detector.clone();
     let moved = tokio::spawn(async move { moved.moved(Some(&address(1)), None).await });
     next.lead();
@@ -100,14 +100,14 @@ async fn new_leader_does_not_wait_for_old_session_to_expire() {
 async fn restarted_master_removes_its_stale_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let valve = Valve::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", valve.address);
+    let proxy = PausableProxy::before(ensemble.server(0)).await;
+    let through = format!("zk://{}/mezzo", proxy.address);
     let (killed, other) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
     killed.follow();
     until(killed.status(), "master 1 is listed", is_order(&[1])).await;
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
-    valve.set(Flow::Stopped);
+    proxy.set(Flow::Stopped);
     let again = announce(&url, 1, LONG);
     again.follow();
     until(other.status(), "each master is listed exactly once", is_order(&[2, 1])).await;

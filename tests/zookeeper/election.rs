@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_replicated_log_election::{Contender, ElectionSettings, RaftView, ZooKeeperUrl};
-use mezzo_tests::patience;
+use mezzo_tests::scaled_timeout;
 use mezzo_tests::zookeeper::Ensemble;
 
 use crate::{is_order, master, settings, until};
@@ -17,8 +17,8 @@ pub(crate) fn compete(url: &str, number: u8) -> Contender {
     Contender::start(url, &master(number), settings(SESSION), ELECTION)
 }
 
-pub(crate) async fn gets_its_turn(contender: &mut Contender, who: &str) {
-    let turn = tokio::time::timeout(patience(30), contender.turn()).await;
+pub(crate) async fn wait_for_turn(contender: &mut Contender, who: &str) {
+    let turn = tokio::time::timeout(scaled_timeout(30), contender.turn()).await;
     turn.unwrap_or_else(|_| {
         panic!("{who} was not allowed to campaign in time: {:?}", *contender.status().borrow())
     });
@@ -35,11 +35,11 @@ async fn first_master_campaigns_and_yields_after_losing() {
     let third = compete(&url, 3);
     until(behind.status(), "master 3 is listed", is_order(&[1, 2, 3])).await;
 
-    gets_its_turn(&mut behind, "master 1").await;
+    wait_for_turn(&mut behind, "master 1").await;
     behind.raft(RaftView::Campaigning);
     behind.raft(RaftView::Leaderless);
     until(third.status(), "master 1 has moved to the end of the list", is_order(&[2, 3, 1])).await;
-    gets_its_turn(&mut second, "master 2").await;
+    wait_for_turn(&mut second, "master 2").await;
     second.raft(RaftView::Campaigning);
     second.raft(RaftView::Leading);
     behind.raft(RaftView::Following);
@@ -50,5 +50,5 @@ async fn first_master_campaigns_and_yields_after_losing() {
     until(behind.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
     let mut third = third;
     third.raft(RaftView::Leaderless);
-    gets_its_turn(&mut third, "master 3").await;
+    wait_for_turn(&mut third, "master 3").await;
 }

@@ -7,7 +7,7 @@ use mezzo_replicated_log_election::Detector;
 use mezzo_tests::python;
 use mezzo_tests::zookeeper::Ensemble;
 
-use crate::election::{compete, gets_its_turn};
+use crate::election::{compete, wait_for_turn};
 use crate::kazoo::file;
 use crate::{address, announce, is_order, until};
 
@@ -29,7 +29,7 @@ async fn election_and_clients_ignore_persistent_nodes() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     assert_eq!(intrude(&ensemble, "plant"), "done");
     let mut master = compete(&url, 1);
-    gets_its_turn(&mut master, "master 1").await;
+    wait_for_turn(&mut master, "master 1").await;
     let detector = Detector::parse(&url).expect("the URL should be valid");
     assert_eq!(detector.candidates().await.expect("a master should be listed"), [address(1)]);
 }

@@ -16,7 +16,7 @@ mod ensemble;
 mod intruder;
 mod kazoo;
 mod masters;
-mod valve;
+mod proxy;
 mod verification;
 
 use std::time::Duration;
@@ -25,7 +25,7 @@ use mezzo_proto::v1;
 use mezzo_replicated_log_election::{
     Address, Announcer, AnnouncerSettings, AnnouncerStatus, Detector, ZooKeeperUrl,
 };
-use mezzo_tests::patience;
+use mezzo_tests::scaled_timeout;
 use tokio::sync::watch;
 
 /// Returns the info of a fake master. No process needs to listen at its address.
@@ -68,7 +68,7 @@ async fn until(
 ) -> AnnouncerStatus {
     let found = {
         let looking = status.wait_for(|seen| looks(seen));
-        let waited = tokio::time::timeout(patience(30), looking).await;
+        let waited = tokio::time::timeout(scaled_timeout(30), looking).await;
         waited.ok().map(|found| found.expect("the announcer should still be running").clone())
     };
     found.unwrap_or_else(|| panic!("{what}: {:?}", *status.borrow()))
@@ -94,7 +94,7 @@ fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
 /// Waits until `detector` reports master `number` as the leader.
 async fn finds(detector: &Detector, number: u8) {
     let expected = address(number);
-    let deadline = tokio::time::Instant::now() + patience(30);
+    let deadline = tokio::time::Instant::now() + scaled_timeout(30);
     loop {
         let found = detector.candidates().await;
         if found.as_ref().is_ok_and(|found| found[0] == expected) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mezzo_proto::v1;
 use mezzo_replicated_log_election::{Address, Announcer, Detector, ZooKeeperUrl};
 use mezzo_tests::zookeeper::Ensemble;
-use mezzo_tests::{Cluster, Daemon, Masters, Options, patience, python};
+use mezzo_tests::{Cluster, Daemon, Masters, Options, python, scaled_timeout};
 use nix::sys::signal::Signal;
 
 use crate::{announce, is_order, master, settings, until};
@@ -31,7 +31,7 @@ fn masters(url: &str, flags: &[&str]) -> Masters {
 /// Waits until ZooKeeper lists all three masters with `first` in front, and returns their order.
 async fn order_behind(first: &str, url: &str) -> Vec<Address> {
     let detector = Detector::parse(url).expect("the URL should be valid");
-    let deadline = tokio::time::Instant::now() + patience(30);
+    let deadline = tokio::time::Instant::now() + scaled_timeout(30);
     loop {
         let order = detector.candidates().await.unwrap_or_default();
         if order.first().map(Address::as_str) == Some(first) && order.len() == 3 {
@@ -41,7 +41,7 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
         let news = tokio::time::timeout_at(deadline, detector.leader_other_than(known.as_ref()));
         // Wait only briefly and then look again. The detector signals a change of the leader, but not a change of the
         // followers.
-        let soon = tokio::time::timeout(patience(1) / 10, news).await;
+        let soon = tokio::time::timeout(scaled_timeout(1) / 10, news).await;
         assert!(
             !matches!(soon, Ok(Err(_))),
             "ZooKeeper does not list {first} first of three masters: {order:?}"
@@ -54,7 +54,7 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
 }
 
 /// Waits until all three masters have logged `text`.
-fn until_all_say(masters: &mut Masters, text: &str) {
+fn until_all_logged(masters: &mut Masters, text: &str) {
     let said = |masters: &Masters| (masters.logs().matches(text).count() >= 3).then_some(());
     masters.wait(&format!("all masters to log '{text}'"), said).expect("the wait should succeed");
 }
@@ -166,8 +166,8 @@ async fn masters_warn_about_open_path_and_blocked_election() {
     for index in 0..3 {
         masters.start(index, &flags).expect("the process should start");
     }
-    until_all_say(&mut masters, "--zk has no password and TLS is off");
-    until_all_say(&mut masters, "blocks the election");
+    until_all_logged(&mut masters, "--zk has no password and TLS is off");
+    until_all_logged(&mut masters, "blocks the election");
     assert!(masters.logs().contains("10.0.0.9:5050"), "{}", masters.logs());
 }
 
@@ -190,7 +190,7 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this text only when it gives
     // up a session.
-    until_all_say(&mut masters, "fail to connect to cluster");
+    until_all_logged(&mut masters, "fail to connect to cluster");
     let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());
     assert_eq!(lead(&mut masters), before, "{}", masters.logs());
@@ -199,7 +199,7 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired sessions remain for a
     // while, and could be mistaken for new znodes.
-    until_all_say(&mut masters, "the master is announced again");
+    until_all_logged(&mut masters, "the master is announced again");
     order_behind(masters.address(before.0), &url).await;
 }
 

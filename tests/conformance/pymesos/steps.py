@@ -8,7 +8,7 @@ import sys
 from addict import Dict
 from pymesos import MesosSchedulerDriver, Scheduler
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 LONG = {"refuse_seconds": 3600.0}
 
 
@@ -69,7 +69,7 @@ class Steps:
         )
 
     def expect(self, what):
-        kind, value = self.scheduler.heard.get(timeout=PATIENCE_S)
+        kind, value = self.scheduler.heard.get(timeout=TIMEOUT_S)
         if kind != what:
             sys.exit("expected %s, got %s: %s" % (what, kind, value))
         return value

@@ -14,7 +14,7 @@ use tonic::Code;
 use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 
-use super::{PATIENCE, check_service, connect, read_to_end};
+use super::{TIMEOUT, check_service, connect, read_to_end};
 use crate::access::Keys;
 use crate::framework::{Probe, task};
 
@@ -24,22 +24,22 @@ const UNENDING: &[u8] =
     b"POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n\r\n{";
 
 /// A daemon whose file descriptors are exhausted.
-struct Starved {
+struct ExhaustedDaemon {
     pid: i32,
     /// Incomplete requests, each of which holds a descriptor.
     busy: Vec<TcpStream>,
 }
 
-impl Starved {
+impl ExhaustedDaemon {
     /// Lowers the daemon's limit and uses up its remaining descriptors.
-    fn starve(pid: i32, address: &str) -> Starved {
+    fn exhaust(pid: i32, address: &str) -> ExhaustedDaemon {
         leave_files(pid, 2);
         let busy = (0..6).map(|_| {
             let mut stream = connect(address);
             stream.write_all(UNENDING).expect("the bytes should be sent");
             stream
         });
-        Starved { pid, busy: busy.collect() }
+        ExhaustedDaemon { pid, busy: busy.collect() }
     }
 
     /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. The order
@@ -75,7 +75,7 @@ fn limit_files(pid: i32, limit: &str) {
 
 /// Waits until all threads of a process sleep, which proves that it does not spin.
 fn await_rest(pid: i32) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let rests = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
             .expect("the process should be running")
@@ -106,7 +106,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     check_service(&mut probe, "before", 1).await;
 
     let pid = cluster.master_pid().expect("the master should be running");
-    let starved = Starved::starve(pid, cluster.address());
+    let exhausted = ExhaustedDaemon::exhaust(pid, cluster.address());
     let mut waiting = health(cluster.address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Master, PAUSED) > 0).then_some(());
     cluster
@@ -116,7 +116,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     check_service(&mut probe, "master-starved", 5).await;
     await_rest(pid);
     assert_eq!(cluster.logged(Daemon::Master, PAUSED), 1);
-    starved.feed();
+    exhausted.feed();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "master-fed", 1).await;
 
@@ -125,7 +125,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     probe.launch(task("steady").shell(script));
     probe.until_running("steady").await;
     let pid = cluster.agent_pid().expect("the agent should be running");
-    let starved = Starved::starve(pid, cluster.agent_address());
+    let exhausted = ExhaustedDaemon::exhaust(pid, cluster.agent_address());
     let mut waiting = health(cluster.agent_address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Agent, PAUSED) > 0).then_some(());
     cluster
@@ -140,13 +140,13 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{}", status.message());
     await_rest(pid);
     assert_eq!(cluster.logged(Daemon::Agent, PAUSED), 1);
-    starved.feed();
+    exhausted.feed();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
     // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.
     let end = Instant::now() + Duration::from_secs(60);
-    while !cluster.strays().is_empty() {
-        assert!(Instant::now() < end, "the cleanup left these behind: {:#?}", cluster.strays());
+    while !cluster.leaks().is_empty() {
+        assert!(Instant::now() < end, "the cleanup left these behind: {:#?}", cluster.leaks());
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -22,7 +22,7 @@ use crate::framework::{Probe, scalar};
 
 /// A `ConnectRequest` whose call is raw bytes, so that it can be invalid.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Raw {
+struct RawRequest {
     #[prost(uint64, tag = "1")]
     seq: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -37,15 +37,15 @@ async fn channel(address: &str) -> Channel {
 
 async fn connect(
     address: &str,
-    first: Raw,
-) -> Result<(mpsc::Sender<Raw>, Streaming<ConnectResponse>), Status> {
+    first: RawRequest,
+) -> Result<(mpsc::Sender<RawRequest>, Streaming<ConnectResponse>), Status> {
     let (sender, requests) = mpsc::channel(8);
     sender.send(first).await.expect("the call should be sent");
     let mut grpc = Grpc::new(channel(address).await);
     grpc.ready().await.expect("the gRPC channel should be ready");
     let path =
         "/mezzo.v1.scheduler.Scheduler/Connect".parse().expect("the gRPC path should be valid");
-    let codec = CheckedCodec::<Raw, ConnectResponse>::default();
+    let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
     let request = Request::new(ReceiverStream::new(requests));
     let answer = grpc.streaming(request, path, codec).await?;
     Ok((sender, answer.into_inner()))
@@ -77,7 +77,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     // SUBSCRIBE of a framework with a user and no name.
     let nameless = [vec![0x10, 1], field(3, &field(1, &field(1, b"root")))].concat();
-    let refused = connect(cluster.address(), Raw { seq: 1, call: nameless }).await;
+    let refused = connect(cluster.address(), RawRequest { seq: 1, call: nameless }).await;
     let status = refused.expect_err("the call should be refused");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     assert_eq!(
@@ -85,7 +85,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
         "Failed to parse body into scheduler::Call: Missing required fields: subscribe.framework_info.name"
     );
 
-    let first = Raw { seq: 1, call: subscribe().encode_to_vec() };
+    let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
     let (calls, mut answers) =
         connect(cluster.address(), first).await.expect("the framework should subscribe");
     let (mut framework_id, mut offer) = (None, None);
@@ -111,7 +111,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
 
     // A KILL without a task id gets an error, and the stream stays open.
     let kill = [field(1, &framework_id.encode_to_vec()), vec![0x10, 5], field(6, b"")].concat();
-    calls.send(Raw { seq: 2, call: kill }).await.expect("the call should be sent");
+    calls.send(RawRequest { seq: 2, call: kill }).await.expect("the call should be sent");
     let result = result(&mut answers, 2).await;
     assert_eq!(result.code, 400);
     assert!(result.message.contains("Missing required fields: kill.task_id"), "{}", result.message);
@@ -134,7 +134,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let accept = [field(1, &offer.id.encode_to_vec()), field(2, &operation)].concat();
     let accept =
         [field(1, &framework_id.encode_to_vec()), vec![0x10, 3], field(4, &accept)].concat();
-    calls.send(Raw { seq: 3, call: accept }).await.expect("the call should be sent");
+    calls.send(RawRequest { seq: 3, call: accept }).await.expect("the call should be sent");
     assert_eq!(self::result(&mut answers, 3).await.code, 202);
     let mut cluster = cluster;
     let seen = cluster.wait("the agent to store the task", |cluster| {
@@ -172,8 +172,8 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     let path =
         "/mezzo.internal.v1.AgentLink/Connect".parse().expect("the gRPC path should be valid");
     // A status update whose status lacks its required fields.
-    let raw = tokio_stream::once(Raw { seq: 0, call: field(2, b"") });
-    let codec = CheckedCodec::<Raw, ConnectResponse>::default();
+    let raw = tokio_stream::once(RawRequest { seq: 0, call: field(2, b"") });
+    let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
     let answer =
         grpc.streaming(Request::new(raw), path, codec).await.expect("the stream should open");
     let status = answer.into_inner().message().await.expect_err("the stream should be rejected");
@@ -200,8 +200,8 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     ] {
         let mut grpc = Grpc::new(channel.clone());
         grpc.ready().await.expect("the gRPC channel should be ready");
-        let codec = CheckedCodec::<Raw, ConnectResponse>::default();
-        let raw = tokio_stream::once(Raw { seq: 1, call });
+        let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
+        let raw = tokio_stream::once(RawRequest { seq: 1, call });
         let answer = grpc
             .streaming(
                 Request::new(raw),

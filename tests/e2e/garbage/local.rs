@@ -10,7 +10,7 @@ use mezzo_tests::fuzz::Rng;
 use mezzo_tests::{Cluster, Options};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 
-use super::{PATIENCE, check_service, usage};
+use super::{TIMEOUT, check_service, usage};
 use crate::framework::{Probe, task};
 
 fn connection(path: &Path) -> OwnedFd {
@@ -67,7 +67,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
     drop(crowd);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while usage(launcher).files > before.files {
         assert!(Instant::now() < end, "{:?}, before {before:?}", usage(launcher));
         std::thread::sleep(std::time::Duration::from_millis(20));

@@ -19,7 +19,7 @@ use mezzo_tests::{Cluster, Daemon};
 use crate::framework::Probe;
 
 /// Timeout for a daemon to close a connection. It exceeds every limit in `docs/limits.md`.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The resource usage of a daemon.
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +56,7 @@ struct Baseline {
 impl Baseline {
     fn of(cluster: &Cluster) -> Baseline {
         // The agent sets up eBPF accounting in the background, so wait for that.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while cluster.logged(Daemon::Agent, "eBPF accounting is ready") == 0 {
             assert!(
                 Instant::now() < end,
@@ -85,7 +85,7 @@ impl Baseline {
 
     /// Waits until each daemon has at most `spare` more open files than at the baseline.
     fn await_files(&self, spare: usize) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         for (name, pid, before) in &self.daemons {
             while usage(*pid).files > before.files + spare {
                 let now = usage(*pid).files;
@@ -113,8 +113,8 @@ async fn check_service(probe: &mut Probe, round: &str, tasks: usize) {
 
 fn connect(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).expect("connect should succeed");
-    stream.set_read_timeout(Some(PATIENCE)).expect("the timeout should be set");
-    stream.set_write_timeout(Some(PATIENCE)).expect("the timeout should be set");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout should be set");
+    stream.set_write_timeout(Some(TIMEOUT)).expect("the timeout should be set");
     stream
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use mezzo_tests::{Cluster, Options};
 
-use super::{Baseline, PATIENCE, check_service, connect, read_to_end};
+use super::{Baseline, TIMEOUT, check_service, connect, read_to_end};
 use crate::framework::Probe;
 
 const HEAD: &str =
@@ -14,7 +14,7 @@ const HEAD: &str =
 /// Sends one byte at a time until the daemon closes the connection. Returns the response.
 fn drip(address: &str, text: &str) -> String {
     let mut stream = connect(address);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("the timeout should be set");
     let mut said = Vec::new();
     let mut buffer = [0; 1024];

@@ -9,7 +9,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_tests::{Cluster, Daemon, FAR, Host, NEAR, Options, Wire};
 
-use super::{Baseline, PATIENCE, check_service, connect};
+use super::{Baseline, TIMEOUT, check_service, connect};
 use crate::framework::{Probe, task};
 
 /// Sets the peer timeout of both daemons to two seconds.
@@ -34,7 +34,7 @@ fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut said = String::new();
     let mut buffer = [0; 4096];
     // A read timeout would never fire, because heartbeats keep arriving. So use an overall deadline.
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !said.contains(text) {
         assert!(Instant::now() < end, "timed out waiting for {text} in {said}");
         let length = stream.read(&mut buffer).expect("the stream should be readable");

@@ -33,7 +33,7 @@ try 'head -c 1 /proc/kcore'
 "#;
 
 #[test]
-fn root_of_an_image_has_no_power_over_the_host() {
+fn root_in_image_has_no_host_privileges() {
     let fixture = Fixture::start(&[]);
     let work = format!("WORK={}", fixture.cluster.agent_work_dir().display());
     let everything =

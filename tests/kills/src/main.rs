@@ -2,12 +2,12 @@
 //! and together, at random times and at every fault point.
 //!
 //! - `schedule`: generates the kills from a seed.
-//! - `arena`: runs the cluster and executes the kills.
+//! - `testbed`: runs the cluster and executes the kills.
 //!
 //! The load and its checks come from `mezzo-tests-load`. Its framework process is killed and restarted too.
 
-mod arena;
 mod schedule;
+mod testbed;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -17,8 +17,8 @@ use clap::Parser;
 use mezzo_fault_points::POINTS;
 use mezzo_tests_load::Harness;
 
-use crate::arena::Arena;
 use crate::schedule::Schedule;
+use crate::testbed::Testbed;
 
 #[derive(Parser)]
 #[command(
@@ -36,12 +36,12 @@ struct Arguments {
 fn main() -> ExitCode {
     let Arguments { harness, kills } = Arguments::parse();
     let verbose = harness.verbose;
-    harness.run(&format!("cargo xtask kills --kills {kills}"), |arena, seed| {
-        strike(arena, seed, kills, verbose)
+    harness.run(&format!("cargo xtask kills --kills {kills}"), |testbed, seed| {
+        inject_faults(testbed, seed, kills, verbose)
     })
 }
 
-fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()> {
+fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) -> Result<()> {
     let begin = Instant::now();
     let mut shown = 0;
     // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
@@ -49,28 +49,28 @@ fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()>
     let again = |name: &&str| *name != "master.start.founded";
     let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(again).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {
-        if arena.kills >= kills {
+        if testbed.kills >= kills {
             break;
         }
         if verbose {
             println!("{number}: {step:?}");
         }
-        arena.take(&step).with_context(|| format!("at step {number}, {step:?}"))?;
-        if arena.kills / 100 > shown {
-            shown = arena.kills / 100;
-            println!("{} kills in {:.0} s", arena.kills, begin.elapsed().as_secs_f64());
+        testbed.take(&step).with_context(|| format!("at step {number}, {step:?}"))?;
+        if testbed.kills / 100 > shown {
+            shown = testbed.kills / 100;
+            println!("{} kills in {:.0} s", testbed.kills, begin.elapsed().as_secs_f64());
         }
     }
     let killed = begin.elapsed().as_secs_f64();
-    let tally = arena.close()?;
+    let tally = testbed.close()?;
     println!(
         "{} kills ({} at a fault point) in {killed:.0} s; {} tasks launched, {} begun, {} ended once:",
-        arena.kills, arena.trapped, tally.launched, tally.begun, tally.ended
+        testbed.kills, testbed.trapped, tally.launched, tally.begun, tally.ended
     );
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");
     }
-    let never = arena.never_passed();
+    let never = testbed.never_passed();
     ensure!(never.is_empty(), "fault points that were never reached: {}", never.join(", "));
     println!("every fault point was reached");
     println!(

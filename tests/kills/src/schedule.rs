@@ -35,7 +35,7 @@ pub struct Trap {
 
 /// One injected fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Strike {
+pub enum Fault {
     /// Kills all `targets` at once, `after_ms` after the previous step.
     Moment { targets: Vec<Target>, after_ms: u64 },
     /// Restarts a daemon with a fault point enabled. A fault point is a named place in the code at which the process
@@ -47,7 +47,7 @@ pub enum Strike {
 /// That task shows that the cluster works again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    pub strike: Strike,
+    pub fault: Fault,
     pub recovers: bool,
 }
 
@@ -92,7 +92,7 @@ impl Iterator for Schedule {
             let point = self.left.pop()?;
             let target = *self.random.choose(passing(point))?;
             let trap = Trap { target, point, hit };
-            return Some(Step { strike: Strike::Point { trap }, recovers });
+            return Some(Step { fault: Fault::Point { trap }, recovers });
         }
         let count = *self.random.choose(&[1, 1, 1, 2, 2, 3, 5])?;
         let mut targets = ALL.to_vec();
@@ -100,7 +100,7 @@ impl Iterator for Schedule {
         targets.truncate(count);
         targets.sort_unstable();
         let after_ms = self.random.between(0, 250);
-        Some(Step { strike: Strike::Moment { targets, after_ms }, recovers })
+        Some(Step { fault: Fault::Moment { targets, after_ms }, recovers })
     }
 }
 
@@ -118,14 +118,14 @@ mod tests {
         assert_ne!(steps, Schedule::new(4, &points).take(100).collect::<Vec<_>>());
         let used: BTreeSet<&str> = steps
             .iter()
-            .filter_map(|step| match &step.strike {
-                Strike::Point { trap } => Some(trap.point),
-                Strike::Moment { .. } => None,
+            .filter_map(|step| match &step.fault {
+                Fault::Point { trap } => Some(trap.point),
+                Fault::Moment { .. } => None,
             })
             .collect();
         assert_eq!(used, BTreeSet::from(points));
         assert!(
-            Schedule::new(3, &[]).take(50).all(|step| matches!(step.strike, Strike::Moment { .. }))
+            Schedule::new(3, &[]).take(50).all(|step| matches!(step.fault, Fault::Moment { .. }))
         );
     }
 }

@@ -13,7 +13,7 @@ use mezzo_sdk::{
 };
 
 use crate::journal::{Entry, Journal, Update};
-use crate::task::{self, Kind, STAYING};
+use crate::task::{self, Kind, LONG_RUNNING_TASKS};
 
 /// Number of concurrent tasks: enough to have a task in every launch stage at all times.
 const CONCURRENT_TASKS: usize = 16;
@@ -36,7 +36,7 @@ pub struct Arguments {
 
 /// The state of an unfinished task.
 #[derive(Debug, Clone, Default)]
-struct Open {
+struct OpenTask {
     agent: String,
     runs: bool,
 }
@@ -46,7 +46,7 @@ struct LoadScheduler {
     journal: Journal,
     calls: Calls,
     offers: Vec<v1::Offer>,
-    open: BTreeMap<String, Open>,
+    open: BTreeMap<String, OpenTask>,
     /// The next unused task number.
     next: u64,
     connected: bool,
@@ -62,7 +62,7 @@ pub fn run(arguments: Arguments) -> Result<()> {
 async fn launch(arguments: Arguments) -> Result<()> {
     let (mut journal, entries) = Journal::open(&arguments.directory.join("journal"))?;
     let mut framework = Framework::new("load", "root").failover_timeout(Duration::from_secs(3600));
-    let (open, next) = recall(&entries);
+    let (open, next) = replay_journal(&entries);
     let known = entries.iter().rev().find_map(|entry| match entry {
         Entry::Subscribed { framework } => Some(framework.clone()),
         _ => None,
@@ -90,13 +90,13 @@ async fn launch(arguments: Arguments) -> Result<()> {
 }
 
 /// Replays the journal. Returns the unfinished tasks and the next unused task number.
-fn recall(entries: &[Entry]) -> (BTreeMap<String, Open>, u64) {
-    let mut open = BTreeMap::<String, Open>::new();
+fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
+    let mut open = BTreeMap::<String, OpenTask>::new();
     let mut next = 0;
     for entry in entries {
         match entry {
             Entry::Launching { task, agent } => {
-                open.insert(task.clone(), Open { agent: agent.clone(), runs: false });
+                open.insert(task.clone(), OpenTask { agent: agent.clone(), runs: false });
                 next = next.max(task::number(task).map_or(0, |number| number + 1));
             }
             Entry::Refused { task, .. } => drop(open.remove(task)),
@@ -124,7 +124,7 @@ pub fn settles(update: &Update) -> bool {
 
 impl LoadScheduler {
     async fn go_on(mut self, mut events: Events) -> Result<()> {
-        let mut remind = tokio::time::interval(RECONCILE_INTERVAL);
+        let mut interval = tokio::time::interval(RECONCILE_INTERVAL);
         loop {
             let stopping = self.arguments.directory.join("stop").exists();
             if stopping && self.open.is_empty() {
@@ -136,7 +136,7 @@ impl LoadScheduler {
             // Both arms are cancel-safe.
             tokio::select! {
                 event = events.next() => self.take(event.context("the subscription ended")?).await?,
-                _ = remind.tick() => self.remind(stopping).await?,
+                _ = interval.tick() => self.reconcile_and_retry(stopping).await?,
             }
         }
     }
@@ -146,7 +146,7 @@ impl LoadScheduler {
             Event::Subscribed { .. } => {
                 self.connected = true;
                 self.offers.clear();
-                self.remind(false).await?;
+                self.reconcile_and_retry(false).await?;
             }
             Event::Disconnected { .. } => {
                 self.connected = false;
@@ -199,7 +199,7 @@ impl LoadScheduler {
             }
             for number in begin..self.next {
                 let (task, agent) = (task::id(number), offer.agent_id.value.clone());
-                let open = Open { agent: agent.clone(), runs: false };
+                let open = OpenTask { agent: agent.clone(), runs: false };
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
                 self.open.insert(task, open);
             }
@@ -227,7 +227,7 @@ impl LoadScheduler {
     }
 
     /// Reconciles all unfinished tasks and retries pending kills.
-    async fn remind(&mut self, stopping: bool) -> Result<()> {
+    async fn reconcile_and_retry(&mut self, stopping: bool) -> Result<()> {
         if !self.connected {
             return Ok(());
         }
@@ -245,7 +245,7 @@ impl LoadScheduler {
         let running: Vec<String> =
             self.open.iter().filter(|(_, open)| open.runs).map(|(id, _)| id.clone()).collect();
         for id in running {
-            let staying = task::number(&id).is_some_and(|number| number < STAYING);
+            let staying = task::number(&id).is_some_and(|number| number < LONG_RUNNING_TASKS);
             if self.kind(&id) == Some(Kind::IsKilled) || (stopping && staying) {
                 self.kill(&id).await?;
             }

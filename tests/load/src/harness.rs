@@ -9,7 +9,7 @@ use crate::framework;
 use crate::random::fresh_seed;
 
 /// A running cluster with a workload, into which a test program injects faults.
-pub trait Arena: Sized {
+pub trait Testbed: Sized {
     /// Starts the cluster and a load generated from `seed`.
     ///
     /// # Errors
@@ -51,12 +51,12 @@ enum Command {
 }
 
 impl Harness {
-    /// Starts the cluster and calls `strike` to inject faults. On failure, prints the error and a command line that
+    /// Starts the cluster and calls `inject_faults`. On failure, prints the error and a command line that
     /// reproduces the run: `command` with this run's seed.
-    pub fn run<A: Arena>(
+    pub fn run<T: Testbed>(
         self,
         command: &str,
-        strike: impl FnOnce(&mut A, u64) -> Result<()>,
+        inject_faults: impl FnOnce(&mut T, u64) -> Result<()>,
     ) -> ExitCode {
         let outcome = match self.command {
             Some(Command::Framework(load)) => framework::run(load),
@@ -64,7 +64,7 @@ impl Harness {
                 let seed = self.seed.unwrap_or_else(fresh_seed);
                 let replay = format!("{command} --seed {seed}");
                 println!("replay: {replay}");
-                run_cluster(seed, self.keep.as_deref(), strike)
+                run_cluster(seed, self.keep.as_deref(), inject_faults)
                     .with_context(|| format!("replay: {replay}"))
             }
         };
@@ -78,17 +78,17 @@ impl Harness {
     }
 }
 
-fn run_cluster<A: Arena>(
+fn run_cluster<T: Testbed>(
     seed: u64,
     keep: Option<&Path>,
-    strike: impl FnOnce(&mut A, u64) -> Result<()>,
+    inject_faults: impl FnOnce(&mut T, u64) -> Result<()>,
 ) -> Result<()> {
-    let mut arena = A::open(seed)?;
-    let outcome = strike(&mut arena, seed);
+    let mut testbed = T::open(seed)?;
+    let outcome = inject_faults(&mut testbed, seed);
     if outcome.is_err() {
-        eprintln!("logs:{}", arena.logs());
+        eprintln!("logs:{}", testbed.logs());
         if let Some(keep) = keep {
-            copy(arena.files(), keep)?;
+            copy(testbed.files(), keep)?;
         }
     }
     outcome

@@ -15,7 +15,7 @@ mod random;
 mod task;
 mod verdict;
 
-pub use harness::{Arena, Harness};
+pub use harness::{Harness, Testbed};
 pub use load::Load;
 pub use random::Random;
 pub use verdict::Tally;

@@ -79,8 +79,8 @@ impl Load {
 
     /// Records that the test will kill the init of this task's container. Call this before the kill, or the task's
     /// failure may count as a violation.
-    pub fn strikes(&mut self, task: &str) {
-        self.evidence.struck.insert(task.to_owned());
+    pub fn expect_init_kill(&mut self, task: &str) {
+        self.evidence.init_killed.insert(task.to_owned());
     }
 
     /// Reads new journal entries.
@@ -123,7 +123,7 @@ impl Load {
     ///
     /// # Errors
     /// Fails if a guarantee was violated. If `over` is set, also fails if a task has not ended.
-    pub fn judge(&mut self, over: bool) -> Result<()> {
+    pub fn check_guarantees(&mut self, over: bool) -> Result<()> {
         let before = self.witness();
         self.read()?;
         let after = self.witness();

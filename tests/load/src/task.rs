@@ -25,12 +25,12 @@ pub enum Kind {
 }
 
 /// Number of long-running tasks. They are launched first.
-pub const STAYING: u64 = 3;
+pub const LONG_RUNNING_TASKS: u64 = 3;
 
 impl Kind {
     /// Returns the kind of task `number` in the load generated from `seed`.
     pub fn of(seed: u64, number: u64) -> Kind {
-        if number < STAYING {
+        if number < LONG_RUNNING_TASKS {
             return Kind::Stays;
         }
         let mut random = Random::new(seed, number);

@@ -16,7 +16,7 @@ pub struct Evidence {
     /// framework records each launch before the task starts, so the journal must contain all these tasks.
     seen_before: BTreeSet<String>,
     /// Ids of the tasks whose container's init process the test killed on purpose.
-    pub struck: BTreeSet<String>,
+    pub init_killed: BTreeSet<String>,
 }
 
 impl Evidence {
@@ -123,9 +123,11 @@ impl Verdict {
         for (id, history) in &self.tasks {
             let kind = task::number(id).map(|number| Kind::of(self.seed, number));
             let begun = evidence.begun.get(id).copied().unwrap_or(0);
-            let struck = evidence.struck.contains(id);
+            let init_killed = evidence.init_killed.contains(id);
             let said = history.order_breach().or_else(|| match (history.ending(), kind) {
-                (Some(ending), Some(kind)) => history.ending_breach(kind, ending, begun, struck),
+                (Some(ending), Some(kind)) => {
+                    history.ending_breach(kind, ending, begun, init_killed)
+                }
                 (None, _) if over && !history.refused => {
                     Some("no terminal update arrived, so the task is lost".to_owned())
                 }
@@ -214,7 +216,7 @@ impl History {
         kind: Kind,
         ending: &Update,
         begun: u32,
-        struck: bool,
+        init_killed: bool,
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
@@ -241,8 +243,8 @@ impl History {
         // True if the launch failed: the launcher or the container's init process died before the command was known to
         // run.
         let interrupted = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
-        let cut_short =
-            struck && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
+        let cut_short = init_killed
+            && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
         let fits = match kind {
             Kind::Exits { code: 0, .. } => ending.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && ending.exit_code == Some(code),

@@ -25,7 +25,7 @@ pub enum Cut {
 
 impl Cut {
     /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come first.
-    pub fn ways(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
+    pub fn directions(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
         let is_cut = |from: usize, to: usize| {
             let between = |one: usize| from == one || to == one;
             let masters = from < MASTERS && to < MASTERS;
@@ -40,8 +40,8 @@ impl Cut {
                 Cut::MastersApart => masters,
             }
         };
-        let ways = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
-        ways.filter(|(from, to)| from != to && is_cut(*from, *to)).collect()
+        let directions = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
+        directions.filter(|(from, to)| from != to && is_cut(*from, *to)).collect()
     }
 }
 
@@ -51,14 +51,14 @@ mod tests {
 
     #[test]
     fn partitions_cut_expected_directions() {
-        let ways = |cut: Cut| cut.ways(1, 2, 5);
-        assert_eq!(ways(Cut::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
-        assert_eq!(ways(Cut::LeaderFromFollower), [(1, 2), (2, 1)]);
-        assert_eq!(ways(Cut::LeaderMute), [(1, 0), (1, 2), (1, 3), (1, 4)]);
-        assert_eq!(ways(Cut::LeaderDeaf), [(0, 1), (2, 1), (3, 1), (4, 1)]);
-        assert_eq!(ways(Cut::LeaderFromClients), [(1, 3), (1, 4), (3, 1), (4, 1)]);
-        assert_eq!(ways(Cut::LeaderFromAll).len(), 8);
-        assert_eq!(ways(Cut::FollowerFromAll).len(), 8);
-        assert_eq!(ways(Cut::MastersApart).len(), 6);
+        let directions = |cut: Cut| cut.directions(1, 2, 5);
+        assert_eq!(directions(Cut::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
+        assert_eq!(directions(Cut::LeaderFromFollower), [(1, 2), (2, 1)]);
+        assert_eq!(directions(Cut::LeaderMute), [(1, 0), (1, 2), (1, 3), (1, 4)]);
+        assert_eq!(directions(Cut::LeaderDeaf), [(0, 1), (2, 1), (3, 1), (4, 1)]);
+        assert_eq!(directions(Cut::LeaderFromClients), [(1, 3), (1, 4), (3, 1), (4, 1)]);
+        assert_eq!(directions(Cut::LeaderFromAll).len(), 8);
+        assert_eq!(directions(Cut::FollowerFromAll).len(), 8);
+        assert_eq!(directions(Cut::MastersApart).len(), 6);
     }
 }

@@ -2,20 +2,20 @@
 //! given slow or full disks, while a framework launches tasks and clients write to the registry.
 //!
 //! - `schedule`: generates the outages from a seed; `cut`: the network partitions.
-//! - `arena`: runs the cluster and executes the outages.
+//! - `testbed`: runs the cluster and executes the outages.
 //! - `masters`: the masters, each with its own host and disk.
 //! - `registers`: registry clients that record a history; `request`: their HTTP client.
 //! - `registries`: compares the masters' stores at the end.
 //!
 //! Hosts are network namespaces (`mezzo_tests::Network`). The load and its checks come from `mezzo-tests-load`.
 
-mod arena;
 mod cut;
 mod masters;
 mod registers;
 mod registries;
 mod request;
 mod schedule;
+mod testbed;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -24,8 +24,8 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use mezzo_tests_load::Harness;
 
-use crate::arena::{Arena, Durations};
 use crate::schedule::{Schedule, round};
+use crate::testbed::{Durations, Testbed};
 
 #[derive(Parser)]
 #[command(
@@ -43,28 +43,28 @@ struct Arguments {
 fn main() -> ExitCode {
     let Arguments { harness, count } = Arguments::parse();
     let verbose = harness.verbose;
-    harness.run(&format!("cargo xtask outages --count {count}"), |arena, seed| {
-        strike(arena, seed, count, verbose)
+    harness.run(&format!("cargo xtask outages --count {count}"), |testbed, seed| {
+        inject_faults(testbed, seed, count, verbose)
     })
 }
 
-fn strike(arena: &mut Arena, seed: u64, count: usize, verbose: bool) -> Result<()> {
+fn inject_faults(testbed: &mut Testbed, seed: u64, count: usize, verbose: bool) -> Result<()> {
     let begin = Instant::now();
     for (number, step) in Schedule::new(seed).take(count).enumerate() {
         if verbose {
             println!("{:.1} s, {number}: {step:?}", begin.elapsed().as_secs_f64());
         }
-        arena.take(&step).with_context(|| format!("at outage {number}, {step:?}"))?;
+        testbed.take(&step).with_context(|| format!("at outage {number}, {step:?}"))?;
         if (number + 1) % round() == 0 {
             println!("{} outages in {:.0} s", number + 1, begin.elapsed().as_secs_f64());
         }
     }
     let took = begin.elapsed().as_secs_f64();
-    let (tally, sum) = arena.close()?;
+    let (tally, sum) = testbed.close()?;
     println!("{count} outages in {took:.0} s; seconds until a write succeeded (median, longest):");
-    show(&arena.served);
+    show(&testbed.served);
     println!("seconds from the end of the outage to full recovery (median, longest):");
-    show(&arena.mended);
+    show(&testbed.mended);
     println!(
         "registry: {} writes ({} with unknown outcome) and {} reads are linearizable",
         sum.writes, sum.unknown, sum.reads

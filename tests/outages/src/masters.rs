@@ -56,7 +56,7 @@ impl Masters {
         };
         let members = (0..MASTERS).map(member).collect::<Result<_>>()?;
         let mut masters = Masters { members, network, directory: directory.to_owned() };
-        (0..MASTERS).try_for_each(|number| masters.revive(number))?;
+        (0..MASTERS).try_for_each(|number| masters.respawn(number))?;
         Ok(masters)
     }
 
@@ -76,7 +76,7 @@ impl Masters {
     }
 
     /// Starts a master without waiting for it.
-    pub fn revive(&mut self, number: usize) -> Result<()> {
+    pub fn respawn(&mut self, number: usize) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.log(number));
         let member = &mut self.members[number];
         let mut command = Command::new(binary("mezzo")?);
@@ -140,7 +140,7 @@ impl Masters {
     }
 
     /// Queries a master's status from its own host, so that partitions do not matter.
-    pub fn standing(&self, number: usize) -> Option<MasterStatus> {
+    pub fn query_status(&self, number: usize) -> Option<MasterStatus> {
         let address = Self::address(number);
         let ask = || request(address, "/metrics/snapshot", None, LIMIT);
         let answer = self.network.host(number).run(ask).ok()?;
@@ -156,13 +156,14 @@ impl Masters {
 
     /// Returns the leader, if there is exactly one and all masters respond with the same term.
     pub fn leader(&self) -> Option<(usize, MasterStatus)> {
-        let standings = (0..MASTERS).map(|number| self.standing(number));
+        let standings = (0..MASTERS).map(|number| self.query_status(number));
         let standings = standings.collect::<Option<Vec<_>>>()?;
-        let mut leaders = standings.iter().enumerate().filter(|(_, standing)| standing.leads);
-        let (leader, standing) = leaders.next()?;
-        let agree =
-            leaders.next().is_none() && standings.iter().all(|other| other.term == standing.term);
-        agree.then_some((leader, *standing))
+        let mut leaders =
+            standings.iter().enumerate().filter(|(_, query_status)| query_status.leads);
+        let (leader, query_status) = leaders.next()?;
+        let agree = leaders.next().is_none()
+            && standings.iter().all(|other| other.term == query_status.term);
+        agree.then_some((leader, *query_status))
     }
 
     /// Returns the terms that each master led, according to its log file.

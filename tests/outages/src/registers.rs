@@ -45,11 +45,11 @@ struct Shared {
 #[derive(Debug)]
 pub struct Registers {
     shared: Arc<Shared>,
-    clients: Vec<JoinHandle<Result<Vec<Seen>>>>,
+    clients: Vec<JoinHandle<Result<Vec<RecordedOperation>>>>,
 }
 
 /// A recorded read or write, with the number of the register (the weight of one role) that it accessed.
-type Seen = (u64, Operation<u64>);
+type RecordedOperation = (u64, Operation<u64>);
 
 /// Operation counts of all clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Drop for Registers {
     }
 }
 
-fn join(client: JoinHandle<Result<Vec<Seen>>>) -> Result<Vec<Seen>> {
+fn join(client: JoinHandle<Result<Vec<RecordedOperation>>>) -> Result<Vec<RecordedOperation>> {
     client.join().map_err(|_| anyhow!("a client of the registry panicked"))?
 }
 
@@ -163,7 +163,7 @@ struct Client {
 }
 
 impl Client {
-    fn work(mut self) -> Result<Vec<Seen>> {
+    fn work(mut self) -> Result<Vec<RecordedOperation>> {
         let mut seen = Vec::new();
         while !self.shared.stops.load(Ordering::Relaxed) {
             let invoked = self.shared.now();
@@ -177,7 +177,7 @@ impl Client {
         Ok(seen)
     }
 
-    fn write(&mut self, invoked: u64, seen: &mut Vec<Seen>) -> Result<()> {
+    fn write(&mut self, invoked: u64, seen: &mut Vec<RecordedOperation>) -> Result<()> {
         let register = self.random.between(0, REGISTERS);
         let value = self.shared.next_value.fetch_add(1, Ordering::Relaxed);
         let weight = json!({ "role": role(register), "weight": value });
@@ -201,7 +201,7 @@ impl Client {
     }
 
     /// Reads all registers at once.
-    fn read(&mut self, invoked: u64, seen: &mut Vec<Seen>) -> Result<()> {
+    fn read(&mut self, invoked: u64, seen: &mut Vec<RecordedOperation>) -> Result<()> {
         let Outcome::Done(body) = self.ask(&json!({ "type": "GET_WEIGHTS" }))? else {
             return Ok(());
         };

@@ -16,9 +16,9 @@ pub(super) fn recordio(data: &[u8]) {
     assert_eq!((same, end), (records, Ok(())));
 }
 
-type Decoded = (Vec<Bytes>, Result<(), RecordError>);
+type DecodeResult = (Vec<Bytes>, Result<(), RecordError>);
 
-fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Decoded {
+fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> DecodeResult {
     let mut decoder = Decoder::new(LIMIT);
     let mut records = Vec::new();
     for piece in pieces {

@@ -24,7 +24,7 @@ use mezzo_proto::{decode_checked, raw, v1};
 use mezzo_types::{Now, Resource, ResourceOperation, Resources, is_terminal};
 use prost::Message;
 
-use super::plausible::{Known, Tape, message};
+use super::plausible::{Dictionary, Tape, message};
 
 const START: Now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
 /// Maximum number of steps per input.
@@ -102,7 +102,7 @@ struct World {
     waiting: BTreeSet<RequestId>,
     /// Framework subscriptions on which the master has not sent an event yet.
     silent: BTreeSet<StreamId>,
-    known: Known,
+    known: Dictionary,
     /// Statistics of previous leaders.
     past: Vec<Statistics>,
 }
@@ -132,7 +132,7 @@ impl World {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let registry = Registry { counters, ..Registry::default() };
         let master = Master::recover(config.clone(), 1, &registry, allocator(), START);
-        let mut known = Known::default();
+        let mut known = Dictionary::default();
         let texts = |values: &[&str]| values.iter().map(|text| text.as_bytes().to_vec()).collect();
         for (field, values) in [
             ("user", texts(&["nobody", "daemon"])),
@@ -790,7 +790,7 @@ mod tests {
         for seed in 0..400 {
             let tape = Rng::new(seed).bytes(400);
             let bytes =
-                message(".mezzo.v1.scheduler.Call", &Known::default(), &mut Tape::new(&tape));
+                message(".mezzo.v1.scheduler.Call", &Dictionary::default(), &mut Tape::new(&tape));
             let call: Call = decode_checked(&bytes)
                 .expect("the generated message should have all required fields");
             if mezzo_master_core::validation::scheduler_call(&call).is_ok() {

@@ -48,7 +48,7 @@ impl<'a> Tape<'a> {
 
 /// A dictionary of known values, which the generator prefers to random values.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct Dictionary {
     /// Known values for message-typed fields, protobuf-encoded, by the full name of the message type.
     pub(super) messages: BTreeMap<&'static str, Vec<Vec<u8>>>,
     /// String and bytes values, by field name.
@@ -59,7 +59,7 @@ pub(super) struct Known {
 /// unset.
 const DEPTH: usize = 7;
 /// Probability, out of 256, of using a known value if the dictionary has any.
-const MOSTLY: u16 = 224;
+const KNOWN_VALUE_PROBABILITY: u16 = 224;
 
 struct Descriptors {
     messages: BTreeMap<String, DescriptorProto>,
@@ -91,7 +91,7 @@ impl Descriptors {
 }
 
 /// Generates an encoded message of the type `name`, such as `.mezzo.v1.scheduler.Call`.
-pub(super) fn message(name: &str, known: &Known, tape: &mut Tape<'_>) -> Vec<u8> {
+pub(super) fn message(name: &str, known: &Dictionary, tape: &mut Tape<'_>) -> Vec<u8> {
     let optional = [0, 24, 128][tape.below(3)];
     let mut out = Vec::new();
     Generator { known, optional }.message(name, 0, tape, &mut out);
@@ -99,7 +99,7 @@ pub(super) fn message(name: &str, known: &Known, tape: &mut Tape<'_>) -> Vec<u8>
 }
 
 struct Generator<'a> {
-    known: &'a Known,
+    known: &'a Dictionary,
     /// Probability, out of 256, that an optional field is set.
     optional: u16,
 }
@@ -158,12 +158,12 @@ impl Generator<'_> {
             return false;
         }
         let usual = match (of, field.name(), body) {
-            (_, _, Some(true)) => Some(MOSTLY),
+            (_, _, Some(true)) => Some(KNOWN_VALUE_PROBABILITY),
             (
                 _,
                 "framework_id" | "agent_id" | "offer_ids" | "operations" | "task_infos" | "uuid",
                 _,
-            ) => Some(MOSTLY),
+            ) => Some(KNOWN_VALUE_PROBABILITY),
             (".mezzo.v1.TaskInfo", "command", _) => Some(192),
             (".mezzo.v1.TaskInfo", "executor", _) => Some(64),
             (_, "resources" | "value" | "tasks", _) => Some(192),
@@ -191,7 +191,7 @@ impl Generator<'_> {
         match field.r#type() {
             Type::Message => {
                 let inner = match self.known.messages.get(field.type_name()) {
-                    Some(known) if !known.is_empty() && tape.chance(MOSTLY) => {
+                    Some(known) if !known.is_empty() && tape.chance(KNOWN_VALUE_PROBABILITY) => {
                         known[tape.below(known.len())].clone()
                     }
                     _ => {
@@ -227,7 +227,7 @@ impl Generator<'_> {
     fn text(&self, field: &FieldDescriptorProto, tape: &mut Tape<'_>) -> Vec<u8> {
         if let Some(known) = self.known.texts.get(field.name())
             && !known.is_empty()
-            && tape.chance(MOSTLY)
+            && tape.chance(KNOWN_VALUE_PROBABILITY)
         {
             return known[tape.below(known.len())].clone();
         }

@@ -10,15 +10,15 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// Timeout for a child process, in seconds. It is more than five times what any process in the tests needs.
-const PROCESS_S: u64 = 300;
+const PROCESS_TIMEOUT_S: u64 = 300;
 /// Timeout for reading the output of a killed process, in seconds. Its children may keep the pipe open.
-const REMAINS_S: u64 = 10;
+const OUTPUT_TIMEOUT_S: u64 = 10;
 
 /// Returns a timeout of `seconds`, multiplied by `MEZZO_TEST_TIME_SCALE` on slow machines such as emulators.
 ///
 /// # Panics
 /// Panics if the variable is not an integer.
-pub fn patience(seconds: u64) -> Duration {
+pub fn scaled_timeout(seconds: u64) -> Duration {
     let scale = std::env::var("MEZZO_TEST_TIME_SCALE").ok();
     let scale =
         scale.map_or(1, |scale| scale.parse().expect("MEZZO_TEST_TIME_SCALE should be an integer"));
@@ -42,7 +42,7 @@ pub fn output(command: &mut Command) -> Result<Output> {
 /// See [`output`].
 pub fn output_of(child: Child) -> Result<Output> {
     let pid = pid(&child)?;
-    in_time(pid, move || child.wait_with_output())
+    read_with_timeout(pid, move || child.wait_with_output())
 }
 
 /// Runs [`Child::wait`] with a timeout.
@@ -52,15 +52,15 @@ pub fn output_of(child: Child) -> Result<Output> {
 pub fn end_of(child: &mut Child) -> Result<ExitStatus> {
     let pid = pid(child)?;
     std::thread::scope(|scope| {
-        let (tell, told) = mpsc::channel();
-        scope.spawn(move || tell.send(child.wait()));
-        match told.recv_timeout(patience(PROCESS_S)) {
+        let (sender, receiver) = mpsc::channel();
+        scope.spawn(move || sender.send(child.wait()));
+        match receiver.recv_timeout(scaled_timeout(PROCESS_TIMEOUT_S)) {
             Ok(status) => Ok(status?),
             Err(_) => {
                 kill(pid, Signal::SIGKILL)?;
                 bail!(
                     "the process did not exit within {} s and was killed",
-                    patience(PROCESS_S).as_secs()
+                    scaled_timeout(PROCESS_TIMEOUT_S).as_secs()
                 )
             }
         }
@@ -73,7 +73,7 @@ pub fn end_of(child: &mut Child) -> Result<ExitStatus> {
 /// Kills the daemon and fails if it prints nothing for five minutes.
 pub fn first_line(child: &mut Child) -> Result<String> {
     let stdout = child.stdout.take().context("the daemon's stdout is not piped")?;
-    in_time(pid(child)?, move || {
+    read_with_timeout(pid(child)?, move || {
         let mut line = String::new();
         BufReader::new(stdout).read_line(&mut line).map(|_| line)
     })
@@ -84,17 +84,20 @@ fn pid(child: &Child) -> Result<Pid> {
 }
 
 /// Returns the result of `read`, or kills the process `pid` on timeout.
-fn in_time<T: std::fmt::Debug + Send + 'static>(
+fn read_with_timeout<T: std::fmt::Debug + Send + 'static>(
     pid: Pid,
     read: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     // The receiver is gone if the wait has timed out.
-    std::thread::spawn(move || tell.send(read()).ok());
-    if let Ok(read) = told.recv_timeout(patience(PROCESS_S)) {
+    std::thread::spawn(move || sender.send(read()).ok());
+    if let Ok(read) = receiver.recv_timeout(scaled_timeout(PROCESS_TIMEOUT_S)) {
         return Ok(read?);
     }
     kill(pid, Signal::SIGKILL)?;
-    let remains = told.recv_timeout(patience(REMAINS_S));
-    bail!("the process was killed after {} s; output: {remains:?}", patience(PROCESS_S).as_secs())
+    let last_output = receiver.recv_timeout(scaled_timeout(OUTPUT_TIMEOUT_S));
+    bail!(
+        "the process was killed after {} s; output: {last_output:?}",
+        scaled_timeout(PROCESS_TIMEOUT_S).as_secs()
+    )
 }

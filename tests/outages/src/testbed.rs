@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_tests::{Cluster, Daemon, Network, Options, Speed, patience};
+use mezzo_tests::{Cluster, Daemon, Network, Options, Speed, scaled_timeout};
 use mezzo_tests_load::{Load, Tally};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -25,7 +25,7 @@ const HOSTS: usize = CLIENTS + 1;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for the cluster to recover from an outage, and for all tasks to end when the test stops.
-const PATIENCE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 /// Number of times that a flapping link goes down and up.
 const FLAPS: u64 = 5;
 /// Number of attempts to compare the registries. Between attempts, the masters restart to catch up.
@@ -35,7 +35,7 @@ const COMPARISONS: usize = 5;
 pub type Durations = BTreeMap<Outage, Vec<Duration>>;
 
 /// The state of the outage test: the masters, the agents, the workload, and the measured recovery times.
-pub struct Arena {
+pub struct Testbed {
     // Drop order matters: each field is declared before the fields that it depends on.
     registers: Registers,
     load: Load,
@@ -51,7 +51,7 @@ pub struct Arena {
     pub mended: Durations,
 }
 
-impl mezzo_tests_load::Arena for Arena {
+impl mezzo_tests_load::Testbed for Testbed {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-outages-").tempdir();
         let directory = directory.context("cannot create a temporary directory")?;
@@ -73,7 +73,7 @@ impl mezzo_tests_load::Arena for Arena {
             let masters = (0..MASTERS).map(Masters::address).collect();
             anyhow::Ok(Registers::start(masters, seed))
         })?;
-        let mut arena = Arena {
+        let mut testbed = Testbed {
             registers,
             load,
             agents,
@@ -84,8 +84,8 @@ impl mezzo_tests_load::Arena for Arena {
             served: Durations::new(),
             mended: Durations::new(),
         };
-        arena.until_healthy()?;
-        Ok(arena)
+        testbed.until_healthy()?;
+        Ok(testbed)
     }
 
     fn logs(&self) -> String {
@@ -103,7 +103,7 @@ impl mezzo_tests_load::Arena for Arena {
     }
 }
 
-impl Arena {
+impl Testbed {
     /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the cluster should tolerate
     /// this kind of outage, also checks that it serves requests during the outage.
     pub fn take(&mut self, step: &Step) -> Result<()> {
@@ -115,20 +115,20 @@ impl Arena {
         let (begin, moment) = (Instant::now(), self.registers.now());
         self.begin(outage, leader, follower).context("cannot inject the outage")?;
         if outage.is_survived() {
-            self.wait("a majority to serve", |arena| arena.registers.served_since(moment))?;
+            self.wait("a majority to serve", |testbed| testbed.registers.served_since(moment))?;
             self.served.entry(outage).or_default().push(begin.elapsed());
         }
         std::thread::sleep(Duration::from_millis(lasts_ms).saturating_sub(begin.elapsed()));
         let (end, moment) = (Instant::now(), self.registers.now());
         self.end(outage, leader, follower).context("cannot end the outage")?;
-        self.wait("the masters to serve again", |arena| arena.registers.served_since(moment))?;
+        self.wait("the masters to serve again", |testbed| testbed.registers.served_since(moment))?;
         self.until_healthy()?;
         self.mended.entry(outage).or_default().push(end.elapsed());
-        self.load.judge(false)
+        self.load.check_guarantees(false)
     }
 
     fn begin(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
-        let cut = |shape: Cut| shape.ways(leader, follower, HOSTS);
+        let cut = |shape: Cut| shape.directions(leader, follower, HOSTS);
         match outage {
             Outage::LeaderKilled => self.masters.kill(leader),
             Outage::MajorityKilled => {
@@ -138,9 +138,9 @@ impl Arena {
             Outage::LeaderStopped => self.masters.signal(leader, Signal::SIGSTOP),
             Outage::FollowerStopped => self.masters.signal(follower, Signal::SIGSTOP),
             Outage::Cut(Cut::LeaderFlapping) => {
-                let ways = cut(Cut::LeaderFlapping);
+                let directions = cut(Cut::LeaderFlapping);
                 for flap in 1..=FLAPS {
-                    self.network.cut(&ways)?;
+                    self.network.cut(&directions)?;
                     std::thread::sleep(Duration::from_millis(300 * flap));
                     self.network.cut(&[])?;
                     std::thread::sleep(Duration::from_millis(50 * flap));
@@ -157,10 +157,10 @@ impl Arena {
 
     fn end(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
         match outage {
-            Outage::LeaderKilled => self.masters.revive(leader),
+            Outage::LeaderKilled => self.masters.respawn(leader),
             Outage::MajorityKilled => {
-                self.masters.revive(leader)?;
-                self.masters.revive(follower)
+                self.masters.respawn(leader)?;
+                self.masters.respawn(follower)
             }
             Outage::LeaderStopped => self.masters.signal(leader, Signal::SIGCONT),
             Outage::FollowerStopped => self.masters.signal(follower, Signal::SIGCONT),
@@ -177,34 +177,34 @@ impl Arena {
     /// Waits until all masters follow one leader and returns its index. Checks that the term never decreases.
     fn until_led(&mut self) -> Result<usize> {
         let mut led = None;
-        self.wait("all masters to follow one leader", |arena| {
-            led = arena.masters.leader();
+        self.wait("all masters to follow one leader", |testbed| {
+            led = testbed.masters.leader();
             led.is_some()
         })?;
-        let (leader, standing) = led.context("the masters have no leader")?;
+        let (leader, query_status) = led.context("the masters have no leader")?;
         ensure!(
-            standing.term >= self.term,
+            query_status.term >= self.term,
             "the leader's term {} is lower than the earlier term {}",
-            standing.term,
+            query_status.term,
             self.term
         );
-        self.term = standing.term;
+        self.term = query_status.term;
         Ok(leader)
     }
 
     /// Waits until there is one leader, all agents are connected to it, and a task finishes.
     fn until_healthy(&mut self) -> Result<()> {
-        self.wait("all agents to connect to the leader", |arena| {
-            let led = arena.masters.leader();
-            led.is_some_and(|(_, standing)| standing.agents == AGENTS as u64)
+        self.wait("all agents to connect to the leader", |testbed| {
+            let led = testbed.masters.leader();
+            led.is_some_and(|(_, query_status)| query_status.agents == AGENTS as u64)
         })?;
         self.load.read()?;
         let before = self.load.finished();
-        self.wait("a task to run to its end", |arena| arena.load.finished() > before)
+        self.wait("a task to run to its end", |testbed| testbed.load.finished() > before)
     }
 
-    fn wait(&mut self, what: &str, mut done: impl FnMut(&mut Arena) -> bool) -> Result<()> {
-        let end = Instant::now() + patience(PATIENCE_S);
+    fn wait(&mut self, what: &str, mut done: impl FnMut(&mut Testbed) -> bool) -> Result<()> {
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         loop {
             self.load.read()?;
             if done(self) {
@@ -220,9 +220,9 @@ impl Arena {
                 }
             }
             if Instant::now() > end {
-                let standings = Vec::from_iter((0..MASTERS).map(|n| self.masters.standing(n)));
+                let standings = Vec::from_iter((0..MASTERS).map(|n| self.masters.query_status(n)));
                 let open = self.load.open();
-                let waited = patience(PATIENCE_S).as_secs();
+                let waited = scaled_timeout(TIMEOUT_S).as_secs();
                 bail!("waited {waited} s for {what}; masters: {standings:?}; tasks:\n  {open}");
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -232,19 +232,19 @@ impl Arena {
     /// Stops load and clients. Checks that all tasks are accounted for and all masters have the same registry.
     pub fn close(&mut self) -> Result<(Tally, OperationCounts)> {
         self.load.stop()?;
-        self.wait("all tasks to end", |arena| arena.load.is_settled())?;
-        self.load.judge(true)?;
+        self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
+        self.load.check_guarantees(true)?;
         let sum = self.registers.close()?;
-        let mut strays = Vec::new();
-        let end = Instant::now() + patience(PATIENCE_S);
+        let mut leaks = Vec::new();
+        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < end {
-            strays = self.agents.iter().flat_map(Cluster::strays).collect();
-            if strays.is_empty() {
+            leaks = self.agents.iter().flat_map(Cluster::leaks).collect();
+            if leaks.is_empty() {
                 break;
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        ensure!(strays.is_empty(), "the cleanup left these behind:\n  {}", strays.join("\n  "));
+        ensure!(leaks.is_empty(), "the cleanup left these behind:\n  {}", leaks.join("\n  "));
         one_leader_a_term(&self.masters.terms())?;
         // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();
@@ -264,7 +264,7 @@ impl Arena {
             if difference.is_none() {
                 return Ok(());
             }
-            (0..MASTERS).try_for_each(|number| self.masters.revive(number))?;
+            (0..MASTERS).try_for_each(|number| self.masters.respawn(number))?;
             self.until_led()?;
         }
         bail!("the masters' registries differ: {}", difference.unwrap_or_default())

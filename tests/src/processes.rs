@@ -34,7 +34,7 @@ pub struct Programs {
 
 impl Cluster {
     /// Restarts a daemon on its previous port without waiting for it.
-    pub fn revive(&mut self, daemon: Daemon, environment: &[(&str, &str)]) -> Result<()> {
+    pub fn respawn(&mut self, daemon: Daemon, environment: &[(&str, &str)]) -> Result<()> {
         let (mut command, log) = match daemon {
             Daemon::Master => self.master_command()?,
             Daemon::Agent => self.agent_command()?,
@@ -73,12 +73,12 @@ impl Cluster {
 
     /// Returns the launcher's PID, if it is running.
     pub fn launcher(&self) -> Option<i32> {
-        self.maker("mezzo-launcher")
+        self.launcher_process("mezzo-launcher")
     }
 
     /// Returns the PID of the process named `called` in the launcher's cgroup. `called` is `mezzo-launcher`, or
     /// `mezzo-zygote` for the launcher's helper process that forks containers.
-    fn maker(&self, called: &str) -> Option<i32> {
+    fn launcher_process(&self, called: &str) -> Option<i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
         // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
         // nested PID namespace and take the oldest match.
@@ -95,7 +95,7 @@ impl Cluster {
 
     /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not running.
     pub fn kill_zygote(&self) -> Result<bool> {
-        self.maker("mezzo-zygote").map_or(Ok(false), kill_process)
+        self.launcher_process("mezzo-zygote").map_or(Ok(false), kill_process)
     }
 
     /// Returns the init processes of all containers.
@@ -122,33 +122,36 @@ impl Cluster {
     /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's directory, files with a
     /// container's exit status, and eBPF map entries. Call this after all tasks have ended and been cleaned up. The
     /// daemons and the launcher do not count as leaks.
-    pub fn strays(&self) -> Vec<String> {
+    pub fn leaks(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut known: Vec<i32> =
             daemons.filter_map(|child| i32::try_from(child.id()).ok()).collect();
-        known
-            .extend(["mezzo-launcher", "mezzo-zygote"].into_iter().filter_map(|it| self.maker(it)));
+        known.extend(
+            ["mezzo-launcher", "mezzo-zygote"]
+                .into_iter()
+                .filter_map(|it| self.launcher_process(it)),
+        );
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
             // Ignore zombies: reaping them is up to the machine's PID 1.
             !known.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')
         });
-        let mut strays: Vec<String> = processes
+        let mut leaks: Vec<String> = processes
             .map(|pid| format!("process {pid}: {}", name(pid).unwrap_or_default()))
             .collect();
         let groups = self.leftovers.containers();
-        strays.extend(groups.iter().map(|group| format!("control group {}", group.display())));
+        leaks.extend(groups.iter().map(|group| format!("control group {}", group.display())));
         let directory = self.directory().display().to_string();
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let mounts = mounts.lines().filter(|line| line.contains(&directory));
-        strays.extend(mounts.map(|line| format!("mount {line}")));
+        leaks.extend(mounts.map(|line| format!("mount {line}")));
         let exits = std::fs::read_dir(self.directory().join("run").join("exits"));
         let exits = exits.into_iter().flatten().flatten();
-        strays.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
+        leaks.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
         let accounted = self.leftovers.accounted();
-        strays.extend(
+        leaks.extend(
             (accounted > 0).then(|| format!("{accounted} entries in the eBPF counter map")),
         );
-        strays
+        leaks
     }
 
     /// Returns the directories of all sandboxes that the agent has not yet removed.

@@ -15,12 +15,12 @@ pub enum Flow {
 }
 
 /// A TCP proxy on loopback that forwards to one server and can pause the traffic.
-pub struct Valve {
+pub struct PausableProxy {
     pub address: SocketAddr,
     flow: watch::Sender<Flow>,
 }
 
-impl Valve {
+impl PausableProxy {
     pub async fn before(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address");
@@ -43,7 +43,7 @@ impl Valve {
                 });
             }
         });
-        Valve { address, flow }
+        PausableProxy { address, flow }
     }
 
     pub fn set(&self, flow: Flow) {

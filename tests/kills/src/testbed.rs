@@ -11,17 +11,17 @@ use mezzo_tests::{Cluster, Daemon, Options};
 use mezzo_tests_load::{Load, Random, Tally};
 use tempfile::TempDir;
 
-use crate::schedule::{Step, Strike, Target, Trap};
+use crate::schedule::{Fault, Step, Target, Trap};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills itself. After that
 /// time, the test kills the process.
-const TRAP_PATIENCE: Duration = Duration::from_millis(1500);
+const FAULT_POINT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The state of the kill test: the cluster, the workload that runs on it, and the number of kills so far.
-pub struct Arena {
+pub struct Testbed {
     /// Directory for the file `seen`, in which the daemons list the fault points that they have reached.
     directory: TempDir,
     load: Load,
@@ -38,7 +38,7 @@ pub struct Arena {
     agent_may_exit: bool,
 }
 
-impl mezzo_tests_load::Arena for Arena {
+impl mezzo_tests_load::Testbed for Testbed {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let seen = directory.path().join("seen");
@@ -46,7 +46,7 @@ impl mezzo_tests_load::Arena for Arena {
         let cluster =
             Cluster::start(Options { environment: vec![variable], ..Options::default() })?;
         let load = Load::prepare(cluster.directory().join("load"), cluster.address(), seed)?;
-        let mut arena = Arena {
+        let mut testbed = Testbed {
             directory,
             load,
             cluster,
@@ -56,9 +56,9 @@ impl mezzo_tests_load::Arena for Arena {
             traps: 0,
             agent_may_exit: false,
         };
-        arena.load.start()?;
-        arena.until_tasks_end()?;
-        Ok(arena)
+        testbed.load.start()?;
+        testbed.until_tasks_end()?;
+        Ok(testbed)
     }
 
     fn logs(&self) -> String {
@@ -73,24 +73,24 @@ impl mezzo_tests_load::Arena for Arena {
     }
 }
 
-impl Arena {
+impl Testbed {
     /// Executes one step of the schedule and checks the result.
     pub fn take(&mut self, step: &Step) -> Result<()> {
-        match &step.strike {
-            Strike::Moment { targets, after_ms } => {
+        match &step.fault {
+            Fault::Moment { targets, after_ms } => {
                 // The schedule picks a random delay, so that kills hit the processes at different stages of their work.
                 std::thread::sleep(Duration::from_millis(*after_ms));
                 for target in targets {
                     self.kill(*target)?;
                 }
-                self.revive(&[])?;
+                self.respawn(&[])?;
             }
-            Strike::Point { trap } => self.trigger(*trap)?,
+            Fault::Point { trap } => self.trigger(*trap)?,
         }
         if step.recovers {
             self.until_tasks_end()?;
         }
-        self.load.judge(false)
+        self.load.check_guarantees(false)
     }
 
     fn kill(&mut self, target: Target) -> Result<()> {
@@ -103,7 +103,7 @@ impl Arena {
                 let inits = self.cluster.inits();
                 match self.random.choose(&inits) {
                     Some(init) => {
-                        self.load.strikes(&init.task);
+                        self.load.expect_init_kill(&init.task);
                         self.cluster.kill_init(init)?
                     }
                     None => false,
@@ -126,10 +126,10 @@ impl Arena {
 
     /// Restarts the master, the agent and the framework if they are not running. The launcher needs no restart here,
     /// because the agent restarts it.
-    fn revive(&mut self, environment: &[(&str, &str)]) -> Result<()> {
+    fn respawn(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         for daemon in [Daemon::Master, Daemon::Agent] {
             if self.cluster.ended(daemon)?.is_some() {
-                self.cluster.revive(daemon, environment)?;
+                self.cluster.respawn(daemon, environment)?;
             }
         }
         if !self.load.is_started() {
@@ -157,8 +157,8 @@ impl Arena {
         File::create(&token).context("cannot create the fault point's token file")?;
         let points = format!("{}=kill@{}", trap.point, trap.hit);
         let token_path = token.display().to_string();
-        self.revive(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
-        let end = Instant::now() + TRAP_PATIENCE;
+        self.respawn(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
+        let end = Instant::now() + FAULT_POINT_TIMEOUT;
         while token.exists() && Instant::now() < end && self.cluster.ended(daemon)?.is_none() {
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -173,7 +173,7 @@ impl Arena {
             // yet.
             self.kill_daemon(daemon)?;
         }
-        self.revive(&[])
+        self.respawn(&[])
     }
 
     /// Waits until at least one more task has ended.
@@ -184,7 +184,7 @@ impl Arena {
     }
 
     fn wait(&mut self, what: &str, done: impl Fn(&Load) -> bool) -> Result<()> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             self.load.read()?;
             if done(&self.load) {
@@ -193,7 +193,7 @@ impl Arena {
             for daemon in [Daemon::Master, Daemon::Agent] {
                 let Some(status) = self.cluster.ended(daemon)? else { continue };
                 if daemon == Daemon::Agent && std::mem::take(&mut self.agent_may_exit) {
-                    self.cluster.revive(daemon, &[])?;
+                    self.cluster.respawn(daemon, &[])?;
                 } else {
                     bail!("the {daemon:?} exited unexpectedly with {status}");
                 }
@@ -202,7 +202,7 @@ impl Arena {
                 let open = self.load.open();
                 bail!(
                     "waited {} s for {what}; unfinished tasks and violations:\n  {open}",
-                    PATIENCE.as_secs()
+                    TIMEOUT.as_secs()
                 );
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -213,15 +213,15 @@ impl Arena {
     pub fn close(&mut self) -> Result<Tally> {
         self.load.stop()?;
         self.wait("all tasks to end", Load::is_settled)?;
-        self.load.judge(true)?;
-        let end = Instant::now() + PATIENCE;
+        self.load.check_guarantees(true)?;
+        let end = Instant::now() + TIMEOUT;
         loop {
-            let strays = self.cluster.strays();
-            if strays.is_empty() {
+            let leaks = self.cluster.leaks();
+            if leaks.is_empty() {
                 break;
             }
             if Instant::now() > end {
-                bail!("the cleanup left these behind:\n  {}", strays.join("\n  "));
+                bail!("the cleanup left these behind:\n  {}", leaks.join("\n  "));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
