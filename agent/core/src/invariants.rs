@@ -28,7 +28,7 @@ pub enum Violation {
     #[error("updates-in-order: invariant violated: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
     #[error(
-        "tasks-outlive-us: invariant violated: container {0} belongs to the task or executor \
+        "tasks-survive-restarts: invariant violated: container {0} belongs to the task or executor \
          {1}, which uses a different container"
     )]
     TwoContainers(ContainerId, String),
@@ -63,12 +63,12 @@ pub enum Violation {
     )]
     Waiting(usize),
     #[error(
-        "tasks-outlive-us: invariant violated: container {0} belongs to no live task or executor, but is not being \
-         destroyed"
+        "tasks-survive-restarts: invariant violated: container {0} belongs to no live task or executor, but is not \
+         being destroyed"
     )]
     Orphan(ContainerId),
     #[error(
-        "persist-before-promise: invariant violated: an effect depends on checkpoint write {0}, but that write is not \
+        "persist-before-confirm: invariant violated: an effect depends on checkpoint write {0}, but that write is not \
          ahead of the effect in the output queue"
     )]
     Position(Position),

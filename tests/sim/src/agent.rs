@@ -17,7 +17,7 @@ use crate::describe;
 use crate::fact::Fact;
 use crate::faults::agent_disk_space;
 use crate::host::{Behaviour, Command, Container, Host, limitation};
-use crate::network::{ConnId, End, Near};
+use crate::network::{Client, ConnId, End};
 use crate::rng::Rng;
 use crate::store::Store;
 use crate::world::{EPOCH_NS, MS, SimEvent, World};
@@ -114,7 +114,7 @@ impl World {
         let seed = [agent.rng.draw(), agent.rng.draw()];
         let mut core = match Core::recover(now, config, checkpoint, &observed, seed) {
             Ok(core) => core,
-            Err(error) => return self.watch.fail("recovery", error.to_string()),
+            Err(error) => return self.monitor.fail("recovery", error.to_string()),
         };
         if self.agents[number].full {
             core.handle(now, agent_disk_space(true));
@@ -138,8 +138,8 @@ impl World {
             return;
         }
         self.note(format_args!("agent {number} dies"));
-        for conn in self.network.of_near(Near::Agent(number)) {
-            self.close(conn, End::Near);
+        for conn in self.network.of_client(Client::Agent(number)) {
+            self.close(conn, End::Client);
         }
         let agent = &mut self.agents[number];
         let asked: Vec<ContainerId> = agent
@@ -163,7 +163,7 @@ impl World {
     pub(crate) fn lose_power(&mut self, number: usize) {
         self.note(format_args!("host {number} loses power"));
         // A machine that loses power does not close its connections, so the master has to detect the failure itself.
-        for conn in self.network.of_near(Near::Agent(number)) {
+        for conn in self.network.of_client(Client::Agent(number)) {
             self.break_silently(conn);
         }
         let agent = &mut self.agents[number];
@@ -172,7 +172,7 @@ impl World {
         let kept = agent.rng.below(agent.store.pending() + 1);
         agent.store.lose_power(kept);
         agent.host.clear();
-        self.watch.see(&Fact::Rebooted { agent: number });
+        self.monitor.see(&Fact::Rebooted { agent: number });
     }
 
     pub(crate) fn start_agent_later(&mut self, number: usize, delay_ns: u64) {
@@ -203,7 +203,7 @@ impl World {
         };
         let reachable = agent.cut_until <= now_ns;
         let Some(master) = master.filter(|_| reachable) else { return self.dial_later(number) };
-        let conn = self.network.open(Near::Agent(number), master);
+        let conn = self.network.open(Client::Agent(number), master);
         self.note(format_args!("agent {number} dials master {master}: link {conn}"));
         let Some(mut process) = self.agents[number].process.take() else { return };
         process.link = Some(conn);
@@ -229,9 +229,9 @@ impl World {
                 if matches!(message, ToAgent::Refused(_)) {
                     // A `Refused` message from the master may order the agent to shut down. So tell the invariant
                     // checkers to treat the agent as leaving the cluster.
-                    self.watch.see(&Fact::Leaves { agent: number });
+                    self.monitor.see(&Fact::Leaves { agent: number });
                 }
-                self.watch.see(&Fact::Obeys { agent: number, message });
+                self.monitor.see(&Fact::Obeys { agent: number, message });
             }
         }
         self.agent_input(number, Input::Master { link: LinkId(conn), message });
@@ -307,12 +307,12 @@ impl World {
                 return self.start_agent_later(number, 500 * MS);
             }
             for change in &batch {
-                self.watch.see(&Fact::Recorded { agent: number, change });
+                self.monitor.see(&Fact::Recorded { agent: number, change });
             }
             self.write(number, &mut process, batch, sync);
         }
         if let Err(violation) = process.core.check_invariants() {
-            self.watch.fail_text(violation.to_string());
+            self.monitor.fail_text(violation.to_string());
         }
         let mut left = None;
         while let Some(action) = process.outbox.release() {
@@ -360,7 +360,7 @@ impl World {
         self.note(format_args!("agent {number} left the cluster"));
         self.kill_agent(number);
         self.agents[number].host.clear();
-        self.watch.see(&Fact::Leaves { agent: number });
+        self.monitor.see(&Fact::Leaves { agent: number });
         self.start_agent_later(number, 1_000 * MS);
     }
 
@@ -389,7 +389,7 @@ impl World {
             Effect::CloseLink { link, reason } => {
                 self.note(format_args!("agent {number} closes link {}: {reason}", link.0));
                 if process.link.take_if(|own| *own == link.0).is_some() {
-                    self.close(link.0, End::Near);
+                    self.close(link.0, End::Client);
                     let starts = self.agents[number].starts;
                     let down = SimEvent::LinkOver { agent: number, starts, conn: link.0 };
                     self.queue.push(self.now_ns + MS / 10, down);
@@ -403,7 +403,7 @@ impl World {
             }
             Effect::RemoveVolumes { volumes, .. } => self.remove_volumes(number, &volumes),
             Effect::View(ViewChange::Registered(Some(term))) => {
-                self.watch.see(&Fact::Registered { agent: number, term });
+                self.monitor.see(&Fact::Registered { agent: number, term });
             }
             Effect::View(_) => {}
             // Ignore the effect, because simulated tasks define no health checks or other checks.
@@ -421,7 +421,7 @@ impl World {
     fn send_to_master(&mut self, number: usize, conn: ConnId, message: Box<AgentToMaster>) {
         if let Some(message) = &message.message {
             let written = &self.agents[number].store.written;
-            self.watch.see(&Fact::Reports { agent: number, message, written });
+            self.monitor.see(&Fact::Reports { agent: number, message, written });
         }
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
             self.queue.push(at, SimEvent::ToMaster { conn, message });
@@ -434,7 +434,7 @@ impl World {
         };
         let agent = &mut self.agents[number];
         let (written, flushed) = (&agent.store.written, agent.store.flushed());
-        self.watch.see(&Fact::Launches { agent: number, spec, written, flushed });
+        self.monitor.see(&Fact::Launches { agent: number, spec, written, flushed });
         let container = Container {
             key: (spec.framework_id.to_string(), spec.executor_id.to_string()),
             resources: spec.resources.clone(),
@@ -461,7 +461,7 @@ impl World {
         let delay = agent.rng.skewed(MS, 400 * MS);
         let Some(container) = agent.host.containers.get_mut(id) else { return };
         let (key, runs) = (&container.key, container.runs());
-        self.watch.see(&Fact::Ends { agent: number, container: id, key, runs });
+        self.monitor.see(&Fact::Ends { agent: number, container: id, key, runs });
         let obeys = container.behaviour.obeys;
         match container.command {
             Command::Asked => container.early_term = true,
@@ -479,7 +479,7 @@ impl World {
         let delay = agent.rng.skewed(MS, 400 * MS);
         if let Some(container) = agent.host.containers.get(id) {
             let (key, runs) = (&container.key, container.runs());
-            self.watch.see(&Fact::Ends { agent: number, container: id, key, runs });
+            self.monitor.see(&Fact::Ends { agent: number, container: id, key, runs });
         }
         let (boot, starts) = (agent.boots, agent.starts);
         let what = SimEvent::Destroys { agent: number, boot, starts, container: id.clone() };
@@ -510,7 +510,7 @@ impl World {
         let Some(container) = agent.host.containers.get(id) else { return };
         let resources = container.resources.clone();
         let (key, given) = (&container.key, &resources);
-        self.watch.see(&Fact::Began { agent: number, container: id, key, resources: given });
+        self.monitor.see(&Fact::Began { agent: number, container: id, key, resources: given });
         let (task, behaviour) = (container.key.1.clone(), container.behaviour);
         let early = container.early_term && behaviour.obeys;
         let boot = agent.boots;
@@ -542,7 +542,7 @@ impl World {
         }
         self.note(format_args!("host {number}: {} ended, {ending:?}", short(id)));
         let success = ending == Ending::Status(0);
-        self.watch.see(&Fact::Ended { agent: number, container: id, success });
+        self.monitor.see(&Fact::Ended { agent: number, container: id, success });
         self.agent_input(
             number,
             Input::Container(ContainerEvent::Exited { container: id.clone(), ending }),
@@ -573,7 +573,7 @@ impl World {
         if !container.runs() || std::mem::replace(&mut container.limited, true) {
             return;
         }
-        self.watch.see(&Fact::Limited { agent: number, container: id });
+        self.monitor.see(&Fact::Limited { agent: number, container: id });
         let limitation = limitation();
         self.agent_input(
             number,

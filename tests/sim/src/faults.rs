@@ -6,7 +6,7 @@ use mezzo_agent_core::Input;
 use mezzo_types::TaskId;
 
 use crate::fact::Fact;
-use crate::network::{End, Near};
+use crate::network::{Client, End};
 use crate::rng::Rng;
 use crate::world::{MS, SimEvent, World};
 
@@ -89,7 +89,7 @@ impl Faults {
     }
 
     /// Returns a random delay after which a peer notices a broken connection.
-    pub(crate) fn patience(&mut self) -> u64 {
+    pub(crate) fn detection_delay_ns(&mut self) -> u64 {
         self.rng.skewed(MS, 20_000 * MS)
     }
 
@@ -144,7 +144,7 @@ impl World {
             }
             Kind::AgentLeaves => {
                 if self.agents[agent].process.is_some() {
-                    self.watch.see(&Fact::Leaves { agent });
+                    self.monitor.see(&Fact::Leaves { agent });
                     self.agent_input(agent, Input::Leave);
                 }
             }
@@ -168,27 +168,28 @@ impl World {
                     self.start_agent_later(agent, short);
                 }
             }
-            Kind::LinkBreaks => self.break_all(Near::Agent(agent)),
+            Kind::LinkBreaks => self.break_all(Client::Agent(agent)),
             Kind::LinkHalfBreaks => {
-                let near = match self.faults.rng.chance(70) {
-                    true => Near::Agent(agent),
-                    false => Near::Framework(framework),
+                let client = match self.faults.rng.chance(70) {
+                    true => Client::Agent(agent),
+                    false => Client::Framework(framework),
                 };
-                let to = if self.faults.rng.chance(50) { End::Near } else { End::Master };
-                for conn in self.network.of_near(near) {
+                let to = if self.faults.rng.chance(50) { End::Client } else { End::Master };
+                for conn in self.network.of_client(client) {
                     self.network.cut(conn, to);
-                    let patience = self.faults.patience();
-                    self.queue.push(self.now_ns + patience, SimEvent::Closed { conn, end: to });
+                    let detection_delay_ns = self.faults.detection_delay_ns();
+                    self.queue
+                        .push(self.now_ns + detection_delay_ns, SimEvent::Closed { conn, end: to });
                 }
             }
             Kind::AgentCutOff => {
                 self.agents[agent].cut_until = self.now_ns + long;
-                self.break_all(Near::Agent(agent));
+                self.break_all(Client::Agent(agent));
             }
-            Kind::StreamBreaks => self.break_all(Near::Framework(framework)),
+            Kind::StreamBreaks => self.break_all(Client::Framework(framework)),
             Kind::FrameworkCutOff => {
                 self.frameworks[framework].cut_until = self.now_ns + long;
-                self.break_all(Near::Framework(framework));
+                self.break_all(Client::Framework(framework));
             }
             Kind::FrameworkDies => self.crash_framework(framework, long),
             Kind::Limit => {
@@ -237,8 +238,8 @@ impl World {
         }
     }
 
-    fn break_all(&mut self, near: Near) {
-        for conn in self.network.of_near(near) {
+    fn break_all(&mut self, client: Client) {
+        for conn in self.network.of_client(client) {
             self.break_silently(conn);
         }
     }
@@ -274,7 +275,7 @@ impl World {
         for number in 0..self.frameworks.len() {
             self.frameworks[number].cut_until = 0;
             if self.frameworks[number].stream.is_none() {
-                self.act_later(number, MS, crate::framework::Act::Subscribe);
+                self.act_later(number, MS, crate::framework::FrameworkAction::Subscribe);
             } else if self.frameworks[number].subscribed {
                 self.live_later(number, MS);
             }

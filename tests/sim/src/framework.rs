@@ -2,9 +2,9 @@
 //! invalid calls, follow Mesos' rules: they acknowledge every update and never reuse a task id. They reconcile after
 //! each subscription, periodically, and implicitly at the end of the run.
 
-mod acts;
-mod lies;
-mod stores;
+mod actions;
+mod invalid_calls;
+mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use mezzo_types::{FrameworkId, is_terminal};
 
 use crate::describe;
 use crate::fact::Fact;
-use crate::network::{ConnId, End, Near};
+use crate::network::{Client, ConnId, End};
 use crate::rng::Rng;
 use crate::world::{MS, SimEvent, World};
 
@@ -35,7 +35,7 @@ pub(crate) enum Profile {
 
 /// A scheduled action of a framework.
 #[derive(Clone, Debug)]
-pub(crate) enum Act {
+pub(crate) enum FrameworkAction {
     Subscribe,
     /// Takes the framework's next periodic random action. Ignored if a newer `Live` action, with a higher `round`, has
     /// been scheduled since.
@@ -58,7 +58,7 @@ pub(crate) enum Act {
 
 /// A task as its framework knows it.
 #[derive(Clone, Debug)]
-pub(crate) struct Known {
+pub(crate) struct KnownTask {
     pub(crate) agent: String,
     pub(crate) state: TaskState,
     /// True if the framework expects no further status updates for this task.
@@ -87,7 +87,7 @@ pub(crate) struct Framework {
     /// kill its own tasks, so that the teardown has to kill them.
     pub(crate) doomed: bool,
     pub(crate) suppressed: bool,
-    pub(crate) tasks: BTreeMap<String, Known>,
+    pub(crate) tasks: BTreeMap<String, KnownTask>,
     pub(crate) offers: BTreeMap<String, v1::Offer>,
     pub(crate) next_task: u64,
     pub(crate) next_operation: u64,
@@ -101,7 +101,7 @@ pub(crate) struct Framework {
     latency_ns: u64,
     /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid acknowledgements.
     heard: Vec<bytes::Bytes>,
-    /// Sequence number of the most recently scheduled `Act::Live`. Actions with an older number are ignored.
+    /// Sequence number of the most recently scheduled `FrameworkAction::Live`. Older actions are ignored.
     round: u64,
 }
 
@@ -180,7 +180,7 @@ impl Framework {
 }
 
 impl World {
-    pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, act: Act) {
+    pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, act: FrameworkAction) {
         let life = self.frameworks[number].life;
         let sim_event = SimEvent::Framework { framework: number, life, act };
         self.queue.push(self.now_ns + delay_ns, sim_event);
@@ -189,19 +189,19 @@ impl World {
     pub(crate) fn live_later(&mut self, number: usize, delay_ns: u64) {
         self.frameworks[number].round += 1;
         let round = self.frameworks[number].round;
-        self.act_later(number, delay_ns, Act::Live { round });
+        self.act_later(number, delay_ns, FrameworkAction::Live { round });
     }
 
     /// Crashes a framework and restarts it after `away_ns`. Its id and its tasks persist.
     pub(crate) fn crash_framework(&mut self, number: usize, away_ns: u64) {
         self.note(format_args!("framework {number} dies"));
-        for conn in self.network.of_near(Near::Framework(number)) {
-            self.close(conn, End::Near);
+        for conn in self.network.of_client(Client::Framework(number)) {
+            self.close(conn, End::Client);
         }
         let framework = &mut self.frameworks[number];
         framework.life += 1;
         framework.unsubscribe();
-        self.act_later(number, away_ns, Act::Subscribe);
+        self.act_later(number, away_ns, FrameworkAction::Subscribe);
     }
 
     pub(crate) fn subscribe(&mut self, number: usize) {
@@ -211,7 +211,7 @@ impl World {
             return;
         }
         let Some(master) = self.leader.filter(|_| framework.cut_until <= now_ns) else {
-            return self.act_later(number, 300 * MS, Act::Subscribe);
+            return self.act_later(number, 300 * MS, FrameworkAction::Subscribe);
         };
         let info = framework.info();
         let call = Call {
@@ -223,7 +223,7 @@ impl World {
             })),
             ..Call::default()
         };
-        let conn = self.network.open(Near::Framework(number), master);
+        let conn = self.network.open(Client::Framework(number), master);
         self.note(format_args!("framework {number} dials master {master}: stream {conn}"));
         let framework = &mut self.frameworks[number];
         framework.stream = Some(conn);
@@ -242,7 +242,7 @@ impl World {
         }
         framework.unsubscribe();
         let pause = framework.rng.skewed(10 * MS, 2_000 * MS);
-        self.act_later(number, pause, Act::Subscribe);
+        self.act_later(number, pause, FrameworkAction::Subscribe);
     }
 
     pub(crate) fn framework_hears(&mut self, number: usize, conn: ConnId, event: Event) {
@@ -257,7 +257,7 @@ impl World {
         }
         let framework = &self.frameworks[number];
         let (honest, id) = (framework.honest(), framework.id.as_ref());
-        self.watch.see(&Fact::Hears { framework: number, honest, id, event: &event });
+        self.monitor.see(&Fact::Hears { framework: number, honest, id, event: &event });
         match kind {
             event::Type::Subscribed => {
                 if let Some(subscribed) = event.subscribed {
@@ -269,7 +269,7 @@ impl World {
                 let offers = event.offers.unwrap_or_default().offers;
                 framework.offers.extend(offers.into_iter().map(|o| (o.id.value.clone(), o)));
                 if framework.profile == Profile::Greedy && !self.settling {
-                    self.act_later(number, MS, Act::Take);
+                    self.act_later(number, MS, FrameworkAction::Take);
                 }
             }
             event::Type::Rescind => {
@@ -340,7 +340,7 @@ impl World {
             Profile::Lying => framework.rng.skewed(MS, 3_000 * MS),
         };
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
-        self.act_later(number, slow, Act::Acknowledge { agent, task: id, uuid });
+        self.act_later(number, slow, FrameworkAction::Acknowledge { agent, task: id, uuid });
     }
 
     fn hear_operation(&mut self, number: usize, status: v1::OperationStatus) {
@@ -365,7 +365,8 @@ impl World {
             _ => framework.rng.skewed(MS, 3_000 * MS),
         };
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
-        let acknowledge = Act::AcknowledgeOperation { agent, operation, uuid: uuid.value };
+        let acknowledge =
+            FrameworkAction::AcknowledgeOperation { agent, operation, uuid: uuid.value };
         self.act_later(number, slow, acknowledge);
     }
 
@@ -375,14 +376,14 @@ impl World {
         if !removed {
             return;
         }
-        self.close(conn, End::Near);
+        self.close(conn, End::Client);
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();
         framework.start_over();
         // While faults are being injected, a removed framework usually subscribes again as a new framework. After the
         // faults have ended, it never does.
         framework.gone = self.settling || framework.rng.chance(30);
-        self.act_later(number, 500 * MS, Act::Subscribe);
+        self.act_later(number, 500 * MS, FrameworkAction::Subscribe);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Maximum number of seeds that one call of [`fresh_seeds`] yields.
-const MOST: u64 = 500;
+const SEEDS_MAX: u64 = 500;
 
 /// Yields seeds derived from the clock until `time` has passed. Prints the first seed.
 pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
@@ -13,5 +13,5 @@ pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds start at {first}");
     let begin = Instant::now();
-    (first..first + MOST).take_while(move |_| begin.elapsed() < time)
+    (first..first + SEEDS_MAX).take_while(move |_| begin.elapsed() < time)
 }

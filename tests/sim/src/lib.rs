@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `run` | One run, with faults and then convergence: [`run()`], [`Outcome`] |
 //! | `world` | The simulated cluster and its event loop |
-//! | `setting` | The initial agents and frameworks of a seed |
+//! | `initial_state` | The initial agents and frameworks of a seed |
 //! | `master`, `agent` | Models of the event loops around the cores, with the real queues of outgoing effects |
 //! | `log`, `store` | Storage models for crashes and power loss |
 //! | `host` | Containers, which outlive their agent |
@@ -32,6 +32,7 @@ mod faults;
 mod framework;
 mod fresh;
 mod host;
+mod initial_state;
 pub mod invariants;
 mod log;
 mod master;
@@ -49,7 +50,6 @@ mod registry {
 }
 pub mod rng;
 mod run;
-mod setting;
 mod store;
 mod trace;
 mod volumes;

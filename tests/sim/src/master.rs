@@ -14,7 +14,7 @@ use mezzo_types::{Now, Position};
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::master_disk_space;
-use crate::network::{ConnId, End, Near};
+use crate::network::{Client, ConnId, End};
 use crate::outbox::{Destination, Outbox};
 use crate::rng::Rng;
 use crate::world::{EPOCH_NS, SimEvent, World};
@@ -80,7 +80,7 @@ impl World {
         let term = self.log.term;
         self.note(format_args!("master {number} leads in term {term}"));
         let registry = &self.log.registry;
-        self.watch.see(&Fact::Leads { master: number, term, registry });
+        self.monitor.see(&Fact::Leads { master: number, term, registry });
         let allocator = Box::new(HierarchicalAllocator::new(AllocatorConfig::default()));
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let core = Master::recover(self.master_config.clone(), term, registry, allocator, now);
@@ -121,7 +121,7 @@ impl World {
     pub(crate) fn commit(&mut self, command: &mezzo_proto::storage::v1::Command) {
         self.log.apply(command);
         self.note(format_args!("log: {}", describe::command(command)));
-        self.watch.see(&Fact::Committed { command, registry: &self.log.registry });
+        self.monitor.see(&Fact::Committed { command, registry: &self.log.registry });
     }
 
     pub(crate) fn master_input(&mut self, number: usize, input: Input) {
@@ -197,7 +197,7 @@ impl World {
                 }
                 Effect::View(change) => {
                     let master = process.number;
-                    self.watch.see(&Fact::View { master, change: &change });
+                    self.monitor.see(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) => {}
                 // A master halts if it would otherwise remove a larger share of its agents than the configured limit
@@ -216,9 +216,9 @@ impl World {
                 None => process.in_flight.push_back(process.persisted),
             }
         }
-        self.watch.see(&Fact::Waiting { count: process.waiting });
+        self.monitor.see(&Fact::Waiting { count: process.waiting });
         if let Err(violation) = process.core.check_invariants() {
-            self.watch.fail(violation.name, violation.detail);
+            self.monitor.fail(violation.name, violation.detail);
         }
         if let Some(due) = process.core.poll_timeout() {
             let at = self.now_ns.max(process.started_ns.saturating_add(due));
@@ -264,30 +264,34 @@ impl World {
             }
             (Destination::Request(request), _) => {
                 if !process.requests.remove(&request) {
-                    self.watch.fail("answers", format!("request {} was answered twice", request.0));
+                    self.monitor
+                        .fail("answers", format!("request {} was answered twice", request.0));
                 }
             }
         }
     }
 
     fn deliver_event(&mut self, term: u64, conn: ConnId, event: Box<Event>) {
-        let Some(Near::Framework(framework)) = self.network.get(conn).map(|conn| conn.near) else {
+        let Some(Client::Framework(framework)) = self.network.get(conn).map(|conn| conn.client)
+        else {
             return;
         };
         let (registry, deposed) = (&self.log.registry, term != self.log.term);
-        self.watch.see(&Fact::Told { framework, deposed, event: &event, registry });
-        if let Some(at) = self.network.send(self.now_ns, conn, End::Near) {
+        self.monitor.see(&Fact::Told { framework, deposed, event: &event, registry });
+        if let Some(at) = self.network.send(self.now_ns, conn, End::Client) {
             self.queue.push(at, SimEvent::Event { conn, event });
         }
     }
 
     fn deliver_message(&mut self, term: u64, conn: ConnId, message: Box<MasterToAgent>) {
-        let Some(Near::Agent(agent)) = self.network.get(conn).map(|conn| conn.near) else { return };
+        let Some(Client::Agent(agent)) = self.network.get(conn).map(|conn| conn.client) else {
+            return;
+        };
         if let Some(message) = &message.message {
             let registry = &self.log.registry;
-            self.watch.see(&Fact::Ordered { agent, term, message, registry });
+            self.monitor.see(&Fact::Ordered { agent, term, message, registry });
         }
-        if let Some(at) = self.network.send(self.now_ns, conn, End::Near) {
+        if let Some(at) = self.network.send(self.now_ns, conn, End::Client) {
             self.queue.push(at, SimEvent::ToAgent { conn, message });
         }
     }

@@ -9,32 +9,32 @@ use crate::rng::Rng;
 /// connection: the link id for an agent's connection, and the stream id for a framework's subscription.
 pub(crate) type ConnId = u64;
 
-/// One end of a connection. The near end is the agent or framework that connected.
+/// One end of a connection. The client is the agent or framework that connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    Near,
+    Client,
     Master,
 }
 
 impl End {
     pub(crate) fn other(self) -> End {
         match self {
-            End::Near => End::Master,
-            End::Master => End::Near,
+            End::Client => End::Master,
+            End::Master => End::Client,
         }
     }
 }
 
 /// The client of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Near {
+pub(crate) enum Client {
     Agent(usize),
     Framework(usize),
 }
 
 #[derive(Debug)]
 pub(crate) struct Conn {
-    pub(crate) near: Near,
+    pub(crate) client: Client,
     /// The index of the master process at the other end. Each start of a master gets a new index.
     pub(crate) master: usize,
     /// True for each end that is still open. Index 0 is the client (agent or framework), and index 1 is the master.
@@ -60,7 +60,7 @@ pub(crate) struct Network {
 
 fn index(end: End) -> usize {
     match end {
-        End::Near => 0,
+        End::Client => 0,
         End::Master => 1,
     }
 }
@@ -71,12 +71,12 @@ impl Network {
         Network { conns: BTreeMap::new(), next: 1, rng, latency_max_ns }
     }
 
-    pub(crate) fn open(&mut self, near: Near, master: usize) -> ConnId {
+    pub(crate) fn open(&mut self, client: Client, master: usize) -> ConnId {
         let id = self.next;
         self.next += 1;
         let latency_ns = self.rng.skewed(50_000, self.latency_max_ns);
         let conn =
-            Conn { near, master, open: [true; 2], cut: [false; 2], last: [0; 2], latency_ns };
+            Conn { client, master, open: [true; 2], cut: [false; 2], last: [0; 2], latency_ns };
         self.conns.insert(id, conn);
         id
     }
@@ -130,8 +130,8 @@ impl Network {
         self.matching(|conn| conn.master == master)
     }
 
-    pub(crate) fn of_near(&self, near: Near) -> Vec<ConnId> {
-        self.matching(|conn| conn.near == near)
+    pub(crate) fn of_client(&self, client: Client) -> Vec<ConnId> {
+        self.matching(|conn| conn.client == client)
     }
 
     fn matching(&self, wanted: impl Fn(&Conn) -> bool) -> Vec<ConnId> {
@@ -146,13 +146,13 @@ mod tests {
     #[test]
     fn delivers_in_order_and_drops_after_cut() {
         let mut network = Network::new(Rng::new(5, 5));
-        let id = network.open(Near::Agent(0), 0);
+        let id = network.open(Client::Agent(0), 0);
         let arrivals = Vec::from_iter((0..50).map(|now| network.send(now, id, End::Master)));
         assert!(arrivals.is_sorted() && arrivals.iter().all(Option::is_some));
         network.cut(id, End::Master);
-        assert!(!network.arrives(id, End::Master) && network.arrives(id, End::Near));
+        assert!(!network.arrives(id, End::Master) && network.arrives(id, End::Client));
         assert_eq!(
-            network.close(60, id, End::Near),
+            network.close(60, id, End::Client),
             None,
             "the master should not notice the close on a cut link"
         );
@@ -164,10 +164,10 @@ mod tests {
     #[test]
     fn delivers_sent_messages_before_close() {
         let mut network = Network::new(Rng::new(6, 6));
-        let id = network.open(Near::Framework(0), 0);
-        let sent = network.send(0, id, End::Near);
+        let id = network.open(Client::Framework(0), 0);
+        let sent = network.send(0, id, End::Client);
         let closed = network.close(0, id, End::Master);
         assert!(closed >= sent && sent.is_some());
-        assert_eq!(network.send(1, id, End::Near), None);
+        assert_eq!(network.send(1, id, End::Client), None);
     }
 }

@@ -89,20 +89,20 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     let mut world = World::new(seed, steps, keep_trace);
     let story = catch_unwind(AssertUnwindSafe(|| {
         while !world.faults.over() && world.step() {}
-        if world.watch.failure().is_none() {
+        if world.monitor.failure().is_none() {
             world.heal();
             settle(&mut world);
         }
     }));
     if let Err(panic) = story {
-        world.watch.fail("no-panic", panic_text(&*panic));
+        world.monitor.fail("no-panic", panic_text(&*panic));
     }
     let work = world.frameworks.iter().map(|framework| framework.next_task).sum();
     Outcome {
         tier: Tier::Cores,
         seed,
         steps,
-        failure: world.watch.take_failure(),
+        failure: world.monitor.take_failure(),
         virtual_ms: world.now_ns / MS,
         trace: world.trace,
         work,
@@ -123,13 +123,13 @@ fn settle(world: &mut World) {
             continue;
         }
         look = world.now_ns + CHECK_INTERVAL_NS;
-        let watch = std::mem::take(&mut world.watch);
-        let settled = watch.settled(world);
-        world.watch = watch;
+        let monitor = std::mem::take(&mut world.monitor);
+        let settled = monitor.settled(world);
+        world.monitor = monitor;
         match settled {
             Ok(()) => return,
             Err(failure) if world.now_ns >= end => {
-                world.watch.fail(
+                world.monitor.fail(
                     failure.name,
                     format!("the cluster does not converge after the faults: {}", failure.detail),
                 );

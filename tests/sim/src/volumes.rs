@@ -49,12 +49,12 @@ impl World {
             let agent = &mut self.agents[number];
             if agent.host.volumes.remove(&place(volume)).is_some() {
                 let flushed = agent.store.flushed();
-                self.watch.see(&Fact::Removes { agent: number, volume, flushed });
+                self.monitor.see(&Fact::Removes { agent: number, volume, flushed });
             }
         }
     }
 
-    /// Simulates a task's write to each of its volumes. The invariant `volumes-are-sacred` counts the writes to detect
+    /// Simulates a task's write to each of its volumes. The invariant `no-volume-lost` counts the writes to detect
     /// lost data.
     pub(crate) fn write_to_volumes(&mut self, number: usize, resources: &Resources) {
         for volume in resources.persistent_volumes().iter() {
@@ -66,7 +66,7 @@ impl World {
                 *writes += 1;
                 *writes
             });
-            self.watch.see(&Fact::Writes { agent: number, volume, found });
+            self.monitor.see(&Fact::Writes { agent: number, volume, found });
         }
     }
 }

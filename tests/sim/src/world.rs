@@ -13,11 +13,11 @@ use crate::agent::Agent;
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::Faults;
-use crate::framework::{Act, Framework};
-use crate::invariants::Watch;
+use crate::framework::{Framework, FrameworkAction};
+use crate::invariants::Monitor;
 use crate::log::Log;
 use crate::master::MasterProcess;
-use crate::network::{ConnId, End, Near, Network};
+use crate::network::{Client, ConnId, End, Network};
 use crate::queue::Queue;
 use crate::rng::Rng;
 use crate::trace::Trace;
@@ -128,7 +128,7 @@ pub(crate) enum SimEvent {
     Framework {
         framework: usize,
         life: u64,
-        act: Act,
+        act: FrameworkAction,
     },
     TearDown {
         framework: usize,
@@ -159,7 +159,7 @@ pub struct World {
     pub(crate) frameworks: Vec<Framework>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
-    pub(crate) watch: Watch,
+    pub(crate) monitor: Monitor,
     /// True once fault injection has ended. The cluster must then converge to a consistent state.
     pub(crate) settling: bool,
     /// After the faults have ended, frameworks decline all offers until this time. Afterwards they hold their offers,
@@ -171,8 +171,8 @@ impl World {
     /// Creates the world for `seed`, with `steps` faults to inject.
     pub(crate) fn new(seed: u64, steps: u64, keep_trace: bool) -> Self {
         let mut rng = Rng::new(seed, 0);
-        let agents = crate::setting::agents(&mut rng);
-        let frameworks = crate::setting::frameworks(&mut rng);
+        let agents = crate::initial_state::agents(&mut rng);
+        let frameworks = crate::initial_state::frameworks(&mut rng);
         let mut world = World {
             now_ns: 0,
             queue: Queue::default(),
@@ -187,7 +187,7 @@ impl World {
             frameworks,
             faults: Faults::new(rng.fork(4), steps),
             trace: Trace::new(keep_trace),
-            watch: Watch::default(),
+            monitor: Monitor::default(),
             settling: false,
             declines_until: 0,
         };
@@ -198,7 +198,7 @@ impl World {
         }
         for framework in 0..world.frameworks.len() {
             let at = rng.skewed(MS, 3_000 * MS);
-            let act = Act::Subscribe;
+            let act = FrameworkAction::Subscribe;
             world.queue.push(at, SimEvent::Framework { framework, life: 0, act });
         }
         world.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
@@ -213,9 +213,9 @@ impl World {
     pub(crate) fn step(&mut self) -> bool {
         let Some((at, sim_event)) = self.queue.pop() else { return false };
         self.now_ns = at;
-        self.watch.see(&Fact::Step { now_ns: at, waiting: self.queue.len() });
+        self.monitor.see(&Fact::Step { now_ns: at, waiting: self.queue.len() });
         self.handle(sim_event);
-        self.watch.failure().is_none()
+        self.monitor.failure().is_none()
     }
 
     fn handle(&mut self, sim_event: SimEvent) {
@@ -241,8 +241,10 @@ impl World {
             SimEvent::Dial { agent, starts } => self.dial(agent, starts),
             SimEvent::ToMaster { conn, message } => self.master_hears(conn, message),
             SimEvent::ToAgent { conn, message } => {
-                let near = self.network.get(conn).map(|conn| conn.near);
-                if let Some(Near::Agent(agent)) = near.filter(|_| self.reaches(conn, End::Near)) {
+                let client = self.network.get(conn).map(|conn| conn.client);
+                if let Some(Client::Agent(agent)) =
+                    client.filter(|_| self.reaches(conn, End::Client))
+                {
                     self.agent_hears(agent, conn, message);
                 }
             }
@@ -261,9 +263,9 @@ impl World {
                 self.master_input(master, Input::Subscribe { stream, call, principal: None });
             }
             SimEvent::Event { conn, event } => {
-                let near = self.network.get(conn).map(|conn| conn.near);
-                if let Some(Near::Framework(framework)) =
-                    near.filter(|_| self.reaches(conn, End::Near))
+                let client = self.network.get(conn).map(|conn| conn.client);
+                if let Some(Client::Framework(framework)) =
+                    client.filter(|_| self.reaches(conn, End::Client))
                 {
                     self.framework_hears(framework, conn, *event);
                 }
@@ -347,10 +349,10 @@ impl World {
 
     /// Drops all further messages. Each end notices only after a random timeout.
     pub(crate) fn break_silently(&mut self, conn: ConnId) {
-        for end in [End::Near, End::Master] {
+        for end in [End::Client, End::Master] {
             self.network.cut(conn, end);
-            let patience = self.faults.patience();
-            self.queue.push(self.now_ns + patience, SimEvent::Closed { conn, end });
+            let detection_delay_ns = self.faults.detection_delay_ns();
+            self.queue.push(self.now_ns + detection_delay_ns, SimEvent::Closed { conn, end });
         }
     }
 
@@ -359,18 +361,18 @@ impl World {
             return;
         }
         let Some(found) = self.network.get(conn) else { return };
-        let (near, master) = (found.near, found.master);
+        let (client, master) = (found.client, found.master);
         self.note(format_args!(
-            "{end:?} notices that connection {conn} between {near:?} and master {master} is closed"
+            "{end:?} notices that connection {conn} between {client:?} and master {master} is closed"
         ));
         self.close(conn, end);
-        match (end, near) {
-            (End::Near, Near::Agent(agent)) => self.link_down(agent, conn),
-            (End::Near, Near::Framework(framework)) => self.stream_down(framework, conn),
-            (End::Master, Near::Agent(_)) => {
+        match (end, client) {
+            (End::Client, Client::Agent(agent)) => self.link_down(agent, conn),
+            (End::Client, Client::Framework(framework)) => self.stream_down(framework, conn),
+            (End::Master, Client::Agent(_)) => {
                 self.master_input(master, Input::LinkClosed { link: LinkId(conn) });
             }
-            (End::Master, Near::Framework(_)) => {
+            (End::Master, Client::Framework(_)) => {
                 self.master_input(master, Input::StreamClosed { stream: StreamId(conn) });
             }
         }
@@ -391,7 +393,7 @@ impl World {
         let Some(leader) = self.leader else { return };
         self.note(format_args!("an operator kills task {task} of framework {framework}"));
         let key = (framework.to_string(), task.to_string());
-        self.watch.see(&Fact::OperatorKills { key });
+        self.monitor.see(&Fact::OperatorKills { key });
         self.master_request(leader, |request| Input::KillTask {
             request,
             principal: None,

@@ -12,7 +12,7 @@ const FIXED: u64 = 100;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(20);
 
-fn green(seed: u64) -> Outcome {
+fn assert_passes(seed: u64) -> Outcome {
     let outcome = run(seed, STEPS, false, Disks::Faulty);
     if let Some(report) = outcome.report() {
         panic!("{report}");
@@ -22,13 +22,13 @@ fn green(seed: u64) -> Outcome {
 
 #[test]
 fn fixed_seeds_pass() {
-    let work = (0..FIXED).map(|seed| green(seed).work).sum::<u64>();
+    let work = (0..FIXED).map(|seed| assert_passes(seed).work).sum::<u64>();
     assert!(work > 50 * FIXED, "clients had only {work} answers in {FIXED} runs");
 }
 
 #[test]
 fn fresh_seeds_pass() {
-    let count = fresh_seeds(FRESH_TIME).map(green).count();
+    let count = fresh_seeds(FRESH_TIME).map(assert_passes).count();
     println!("{count} fresh seeds passed");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }

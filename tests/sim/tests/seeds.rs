@@ -9,7 +9,7 @@ const FIXED: u64 = 300;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
-fn green(seed: u64) {
+fn assert_passes(seed: u64) {
     if let Some(report) = run(seed, STEPS, false).report() {
         panic!("{report}");
     }
@@ -17,12 +17,12 @@ fn green(seed: u64) {
 
 #[test]
 fn fixed_seeds_pass() {
-    (0..FIXED).for_each(green);
+    (0..FIXED).for_each(assert_passes);
 }
 
 #[test]
 fn fresh_seeds_pass() {
-    let count = fresh_seeds(FRESH_TIME).map(green).count();
+    let count = fresh_seeds(FRESH_TIME).map(assert_passes).count();
     println!("{count} fresh seeds passed");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }

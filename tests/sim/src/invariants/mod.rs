@@ -5,14 +5,14 @@
 
 mod bounded;
 pub mod deterministic;
-mod limits_hold;
+mod limits_enforced;
 mod no_double_offer;
 mod no_task_lost;
+mod no_volume_lost;
 mod one_leader;
-mod persist_before_promise;
-mod tasks_outlive_us;
+mod persist_before_confirm;
+mod tasks_survive_restarts;
 mod updates_in_order;
-mod volumes_are_sacred;
 
 use crate::fact::Fact;
 use crate::world::World;
@@ -45,29 +45,29 @@ pub struct Failure {
 }
 
 /// All invariant checkers, and the first violation.
-pub(crate) struct Watch {
+pub(crate) struct Monitor {
     invariants: Vec<Box<dyn Invariant>>,
     failure: Option<Failure>,
 }
 
-impl Default for Watch {
+impl Default for Monitor {
     fn default() -> Self {
         let invariants: Vec<Box<dyn Invariant>> = vec![
             Box::<no_double_offer::NoDoubleOffer>::default(),
             Box::<no_task_lost::NoTaskLost>::default(),
             Box::<updates_in_order::UpdatesInOrder>::default(),
-            Box::<persist_before_promise::PersistBeforePromise>::default(),
+            Box::<persist_before_confirm::PersistBeforeConfirm>::default(),
             Box::<one_leader::OneLeader>::default(),
-            Box::<tasks_outlive_us::TasksOutliveUs>::default(),
-            Box::<volumes_are_sacred::VolumesAreSacred>::default(),
-            Box::<limits_hold::LimitsHold>::default(),
+            Box::<tasks_survive_restarts::TasksSurviveRestarts>::default(),
+            Box::<no_volume_lost::NoVolumeLost>::default(),
+            Box::<limits_enforced::LimitsEnforced>::default(),
             Box::<bounded::Bounded>::default(),
         ];
-        Watch { invariants, failure: None }
+        Monitor { invariants, failure: None }
     }
 }
 
-impl Watch {
+impl Monitor {
     pub(crate) fn see(&mut self, fact: &Fact<'_>) {
         for invariant in &mut self.invariants {
             if let Err(detail) = invariant.see(fact) {

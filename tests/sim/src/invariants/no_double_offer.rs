@@ -22,7 +22,7 @@ struct Claim {
 
 /// One master's account of the agents' total resources, and of the resources that offers and tasks hold.
 #[derive(Debug, Default)]
-struct Books {
+struct Allocations {
     totals: BTreeMap<String, Resources>,
     offers: BTreeMap<String, Claim>,
     /// Tasks that have not ended.
@@ -31,14 +31,14 @@ struct Books {
 
 #[derive(Default)]
 pub(super) struct NoDoubleOffer {
-    masters: BTreeMap<usize, Books>,
+    masters: BTreeMap<usize, Allocations>,
 }
 
 fn plain(resources: &[v1::Resource]) -> Resources {
     Resources::from_proto(resources).unwrap_or_default().unallocated()
 }
 
-impl Books {
+impl Allocations {
     fn offered(&self, agent: &str) -> Resources {
         let mut sum = Resources::default();
         for claim in self.offers.values().filter(|claim| claim.agent == agent) {
@@ -119,7 +119,7 @@ impl Invariant for NoDoubleOffer {
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Leads { master, .. } => {
-                self.masters.insert(*master, Books::default());
+                self.masters.insert(*master, Allocations::default());
                 Ok(())
             }
             Fact::View { master, change } => self.masters.entry(*master).or_default().apply(change),

@@ -17,7 +17,7 @@ use crate::fact::{Fact, TaskKey};
 type Launch = (usize, TaskKey, String);
 
 #[derive(Debug)]
-struct Made {
+struct CreatedUpdate {
     /// The previous update in the sequence.
     before: Option<Uuid16>,
     terminal: bool,
@@ -25,7 +25,7 @@ struct Made {
 
 #[derive(Default)]
 pub(super) struct UpdatesInOrder {
-    made: BTreeMap<Uuid16, Made>,
+    made: BTreeMap<Uuid16, CreatedUpdate>,
     /// UUID of the latest status update of each task launch.
     newest: BTreeMap<Launch, Uuid16>,
     /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are not ordered
@@ -61,7 +61,7 @@ impl UpdatesInOrder {
                 return Err(format!("task {:?} has an update after its terminal update", launch.1));
             }
             let terminal = is_terminal(status.state());
-            self.made.insert(id, Made { before, terminal });
+            self.made.insert(id, CreatedUpdate { before, terminal });
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(crate) enum Answer {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Asked {
+enum RequestKind {
     Write {
         role: usize,
         value: u64,
@@ -51,9 +51,9 @@ enum Asked {
 }
 
 #[derive(Debug)]
-struct Open {
+struct PendingRequest {
     member: u64,
-    asked: Asked,
+    asked: RequestKind,
     invoked: u64,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Clients {
     rng: Rng,
     history: History<&'static str, u64>,
     /// Unanswered requests, by request id (token).
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, PendingRequest>,
     next_token: u64,
     /// A logical clock for the linearizability check. It gives the start and the end of each request a unique time.
     moment: u64,
@@ -83,11 +83,11 @@ impl Clients {
         Self { rng, history, open: BTreeMap::new(), next_token: 2, moment: 0, reads: 0, writes: 0 }
     }
 
-    fn ask(&mut self, member: u64, asked: Asked) -> u64 {
+    fn ask(&mut self, member: u64, asked: RequestKind) -> u64 {
         let token = self.next_token;
         self.next_token += 1;
         self.moment += 1;
-        self.open.insert(token, Open { member, asked, invoked: self.moment });
+        self.open.insert(token, PendingRequest { member, asked, invoked: self.moment });
         token
     }
 
@@ -98,19 +98,19 @@ impl Clients {
     }
 
     pub(crate) fn read(&mut self, member: u64, role: usize) -> (u64, Request) {
-        (self.ask(member, Asked::Read { role }), Request::Read)
+        (self.ask(member, RequestKind::Read { role }), Request::Read)
     }
 
     pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
         // Use the request's id, which is unique, as the value to write. The linearizability check requires that no
         // value is written twice.
         let value = self.next_token;
-        let token = self.ask(member, Asked::Write { role, value });
+        let token = self.ask(member, RequestKind::Write { role, value });
         (token, Request::Propose(self.entry(role, value)))
     }
 
     pub(crate) fn change(&mut self, member: u64) -> u64 {
-        self.ask(member, Asked::Change)
+        self.ask(member, RequestKind::Change)
     }
 
     /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or removes a framework
@@ -152,7 +152,7 @@ impl Clients {
         | Answer::Refused(token)
         | Answer::Uncertain(token)) = answer;
         let open = self.open.remove(token).filter(|open| open.member == member);
-        let Some(Open { asked, invoked, .. }) = open else {
+        let Some(PendingRequest { asked, invoked, .. }) = open else {
             return Err(format!(
                 "member {member} answers a request that is not pending: {answer:?}"
             ));
@@ -160,21 +160,21 @@ impl Clients {
         self.moment += 1;
         let returned = Some(self.moment);
         let (role, call, returned) = match (asked, answer) {
-            (Asked::Write { role, value }, Answer::Done(_)) => {
+            (RequestKind::Write { role, value }, Answer::Done(_)) => {
                 self.writes += 1;
                 (role, Call::Write(value), returned)
             }
-            (Asked::Write { role, value }, Answer::Uncertain(_)) => {
+            (RequestKind::Write { role, value }, Answer::Uncertain(_)) => {
                 (role, Call::Write(value), None)
             }
-            (Asked::Read { role }, Answer::Read(_, weights)) => {
+            (RequestKind::Read { role }, Answer::Read(_, weights)) => {
                 self.reads += 1;
                 let value = weights.get(ROLES[role]).map_or(INITIAL, |weight| *weight as u64);
                 (role, Call::Read(value), returned)
             }
             // Do not record membership changes and refused requests in the history. If a client later reads the value
             // of a refused write, the linearizability check finds no matching write and fails.
-            (Asked::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
+            (RequestKind::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
             (asked, answer) => {
                 return Err(format!(
                     "member {member} answers {asked:?} with the wrong kind of answer: {answer:?}"
@@ -188,7 +188,7 @@ impl Clients {
     /// Records that `member` died. Its pending writes have an unknown outcome.
     pub(crate) fn died(&mut self, member: u64) {
         for (token, open) in self.open.extract_if(.., |_, open| open.member == member) {
-            if let Asked::Write { role, value } = open.asked {
+            if let RequestKind::Write { role, value } = open.asked {
                 let call = Call::Write(value);
                 let operation =
                     Operation { client: token, call, invoked: open.invoked, returned: None };
@@ -209,7 +209,7 @@ impl Clients {
         self.open.contains_key(&token)
     }
 
-    pub(crate) fn judge(&self) -> Result<(), Violation> {
+    pub(crate) fn check_linearizable(&self) -> Result<(), Violation> {
         self.history.check()
     }
 }
@@ -233,7 +233,7 @@ impl World {
 
     /// Delivers a client request to a master.
     pub(crate) fn ask(&mut self, id: u64, token: u64, request: Request) {
-        self.watch.asked(token, &request);
+        self.monitor.asked(token, &request);
         self.act(id, |node, emit| {
             match request {
                 Request::Read => node.read_index(token, emit),
@@ -253,7 +253,7 @@ impl World {
                 self.note(format_args!("member {id} does not know the outcome of request {token}"));
             }
             if let Err(detail) = self.clients.answer(id, &answer) {
-                self.watch.fail("answered-once", detail);
+                self.monitor.fail("answered-once", detail);
             }
         }
     }

@@ -12,7 +12,7 @@
 //! | `network` | Messages, snapshot transfers and partitions |
 //! | `clients` | Clients that read and write the registry, and their history |
 //! | `faults` | Fault injection |
-//! | `watch`, `invariants` | The invariant checkers, one file each |
+//! | `monitor`, `invariants` | The invariant checkers, one file each |
 //! | `scenarios` | Scripted tests without random faults |
 
 mod clients;
@@ -20,12 +20,12 @@ mod disk;
 mod faults;
 mod invariants;
 mod member;
+mod monitor;
 mod network;
 mod process;
 mod run;
 #[cfg(test)]
 mod scenarios;
-mod watch;
 mod world;
 
 pub use disk::Disks;

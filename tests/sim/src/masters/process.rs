@@ -12,7 +12,7 @@ use mezzo_store::{Store, simulated};
 use prost::Message;
 
 use super::clients::Answer;
-use super::watch::Watch;
+use super::monitor::Monitor;
 use crate::registry::store::{RegistryError, RegistryStore};
 
 /// The in-memory state of a master, which a crash destroys.
@@ -70,11 +70,11 @@ impl Process {
     pub(crate) fn start(
         store: Store,
         config: &Config,
-        watch: &mut Watch,
+        monitor: &mut Monitor,
     ) -> Result<Self, StartError> {
         let registry_store = RegistryStore::of(store.clone(), NEWEST_FORMAT);
         let (registry, applied) = registry_store.load().expect("the registry should load");
-        watch.has(config.node_id, applied, &registry);
+        monitor.has(config.node_id, applied, &registry);
         let node = Node::open(store, config, applied)?;
         let consumer = Consumer {
             id: config.node_id,
@@ -95,7 +95,7 @@ impl Process {
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
-        watch: &mut Watch,
+        monitor: &mut Monitor,
         out: &mut Vec<Effect>,
         action: impl FnOnce(&mut Node, Emit<'_>) -> Result<(), LogError>,
     ) -> Result<(), End> {
@@ -107,9 +107,9 @@ impl Process {
                 None => {}
             }
             match effect {
-                Effect::Tell(event) => return consumer.hear(event, watch),
+                Effect::Tell(event) => return consumer.hear(event, monitor),
                 Effect::Send { ref message, .. } => {
-                    watch.sends(consumer.id, consumer.store.store(), message);
+                    monitor.sends(consumer.id, consumer.store.store(), message);
                 }
                 Effect::SendState(_) => {}
             }
@@ -134,12 +134,12 @@ impl Process {
     }
 
     /// Processes up to `limit` events from the replicated log, and reports the last applied index to the raft node.
-    pub(crate) fn consume(&mut self, limit: usize, watch: &mut Watch) -> Result<(), End> {
+    pub(crate) fn consume(&mut self, limit: usize, monitor: &mut Monitor) -> Result<(), End> {
         let Self { node, consumer, .. } = self;
         living(|| {
             for _ in 0..limit {
                 let Some(event) = consumer.waiting.pop_front() else { break };
-                consumer.take(event, watch)?;
+                consumer.take(event, monitor)?;
             }
             Ok(node.applied(consumer.applied).map_err(LogError::Write)?)
         })
@@ -168,8 +168,8 @@ impl Process {
 }
 
 impl Consumer {
-    fn hear(&mut self, event: LogEvent, watch: &mut Watch) {
-        watch.check_event(self.id, self.delivered, &event);
+    fn hear(&mut self, event: LogEvent, monitor: &mut Monitor) {
+        monitor.check_event(self.id, self.delivered, &event);
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,
@@ -179,7 +179,7 @@ impl Consumer {
                 while let Some(event) = self.waiting.pop_front() {
                     // If an event cannot be processed, return without calling `hold.release()`. The replicated log then
                     // stops instead of installing the snapshot, as it would if the process had exited.
-                    if self.take(event, watch).is_err() {
+                    if self.take(event, monitor).is_err() {
                         return;
                     }
                 }
@@ -190,7 +190,7 @@ impl Consumer {
         self.waiting.push_back(event);
     }
 
-    fn take(&mut self, event: LogEvent, watch: &mut Watch) -> Result<(), End> {
+    fn take(&mut self, event: LogEvent, monitor: &mut Monitor) -> Result<(), End> {
         match event {
             LogEvent::Committed { index, payload, token, .. } => {
                 let entry = CommandBatch::decode(payload.as_slice())
@@ -198,14 +198,14 @@ impl Consumer {
                 self.store.apply(index, &entry)?;
                 entry.commands.iter().for_each(|command| self.registry.apply(command));
                 self.applied = index;
-                watch.has(self.id, index, &self.registry);
+                monitor.has(self.id, index, &self.registry);
                 self.answers.extend(token.map(Answer::Done));
             }
             LogEvent::Restored { index } => {
                 let before = self.applied;
                 (self.registry, self.applied) = self.store.load()?;
-                watch.restored(self.id, before, self.applied, index);
-                watch.has(self.id, self.applied, &self.registry);
+                monitor.restored(self.id, before, self.applied, index);
+                monitor.has(self.id, self.applied, &self.registry);
             }
             LogEvent::ReadIndex { token, .. } => {
                 self.answers.push(Answer::Read(token, self.registry.weights.clone()));

@@ -26,23 +26,23 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     let mut world = World::new(seed, steps, keep_trace, disks);
     let story = catch_unwind(AssertUnwindSafe(|| {
         while !world.faults.over() && world.step() {}
-        if world.watch.failure().is_none() {
+        if world.monitor.failure().is_none() {
             world.heal();
             settle(&mut world);
         }
     }));
     if let Err(panic) = story {
-        world.watch.fail("no-panic", panic_text(&*panic));
+        world.monitor.fail("no-panic", panic_text(&*panic));
     }
     // Check that the clients' reads and writes are linearizable, even if another invariant has already failed.
-    if let Err(violation) = world.clients.judge() {
-        world.watch.fail("linearizable", violation.to_string());
+    if let Err(violation) = world.clients.check_linearizable() {
+        world.monitor.fail("linearizable", violation.to_string());
     }
     Outcome {
         tier: Tier::Masters,
         seed,
         steps,
-        failure: world.watch.failure().cloned(),
+        failure: world.monitor.failure().cloned(),
         virtual_ms: world.now_ns / MS,
         work: world.clients.writes + world.clients.reads,
         trace: world.trace,
@@ -69,7 +69,7 @@ pub(crate) fn settle(world: &mut World) {
         match world.settled() {
             Ok(()) => return,
             Err(detail) if world.now_ns >= end => {
-                return world.watch.fail("comes-to-rest", detail);
+                return world.monitor.fail("converges", detail);
             }
             Err(_) => {}
         }
@@ -140,7 +140,7 @@ impl World {
                 process.node.status()
             ));
         }
-        let (last, applied) = (self.watch.log.last(), Process::applied(leader));
+        let (last, applied) = (self.monitor.log.last(), Process::applied(leader));
         (last == applied).then_some(()).ok_or_else(|| {
             format!("entry {last} was committed, and the leader has applied only {applied}")
         })

@@ -11,9 +11,9 @@ use super::clients::{Clients, Request};
 use super::disk::{Disk, Disks};
 use super::faults::Faults;
 use super::member::Member;
+use super::monitor::Monitor;
 use super::network::Network;
 use super::process::{End, Process};
-use super::watch::Watch;
 use crate::queue::Queue;
 use crate::rng::Rng;
 use crate::trace::Trace;
@@ -103,7 +103,7 @@ pub(crate) struct World {
     /// Time at which clients stop sending requests.
     pub(crate) clients_until_ns: u64,
     pub(crate) faults: Faults,
-    pub(crate) watch: Watch,
+    pub(crate) monitor: Monitor,
     pub(crate) trace: Trace,
     pub(crate) rng: Rng,
     pub(crate) disks: Disks,
@@ -136,7 +136,7 @@ impl World {
             clients: Clients::new(rng.fork(2)),
             clients_until_ns: u64::MAX,
             faults: Faults::new(rng.fork(3), steps, disks),
-            watch: Watch::default(),
+            monitor: Monitor::default(),
             trace: Trace::new(keep_trace),
             disks,
             retain_bytes: 0,
@@ -175,7 +175,7 @@ impl World {
             Some(member) => self.queue.push(member.stalled_until, sim_event),
             None => self.handle(sim_event),
         }
-        self.watch.failure().is_none()
+        self.monitor.failure().is_none()
     }
 
     fn handle(&mut self, sim_event: SimEvent) {
@@ -245,12 +245,12 @@ impl World {
             return;
         };
         let store = member.disk.open();
-        let process = match Process::start(store, &member.config, &mut self.watch) {
+        let process = match Process::start(store, &member.config, &mut self.monitor) {
             Ok(process) => process,
             Err(error) => {
                 return self
-                    .watch
-                    .fail("starts-again", format!("member {id} cannot start: {error}"));
+                    .monitor
+                    .fail("restart-succeeds", format!("member {id} cannot start: {error}"));
             }
         };
         member.process = Some(process);
@@ -281,9 +281,9 @@ impl World {
         let Some(process) = &mut member.process else { return };
         let mut out = Vec::new();
         let was_behind = process.is_behind();
-        let end = process.act(self.rng.chance(50), &mut self.watch, &mut out, action);
+        let end = process.act(self.rng.chance(50), &mut self.monitor, &mut out, action);
         if let Some(term) = process.node.term_led() {
-            self.watch.leads(id, term);
+            self.monitor.leads(id, term);
         }
         if process.is_behind() && !was_behind {
             let delay = self.rng.skewed(MS / 100, 50 * MS);
@@ -309,7 +309,7 @@ impl World {
         let Some(process) = self.members.get_mut(&id).and_then(|it| it.process.as_mut()) else {
             return;
         };
-        let end = process.consume(limit, &mut self.watch);
+        let end = process.consume(limit, &mut self.monitor);
         if process.is_behind() {
             let delay = self.rng.skewed(MS / 100, 20 * MS);
             self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, life });
@@ -334,9 +334,9 @@ impl World {
                 self.note(format_args!("member {id} exits because its disk fails"));
                 self.kill(id, false);
             }
-            End::Failed(why) => {
-                self.watch.fail("goes-on", format!("member {id} exited unexpectedly: {why}"))
-            }
+            End::Failed(why) => self
+                .monitor
+                .fail("no-unexpected-exit", format!("member {id} exited unexpectedly: {why}")),
         }
         self.restart_later(id);
     }

@@ -1,10 +1,10 @@
 //! Scripted scenarios for a group of masters, without random faults. They cover sequences of events that random runs
 //! rarely reach, and crashes at specific fault points. The invariants are checked as in every run.
 
-mod deaths;
+mod crashes;
 mod elections;
 mod members;
-mod states;
+mod snapshots;
 
 use mezzo_master_core::NEWEST_FORMAT;
 use mezzo_replicated_log::Status;
@@ -22,7 +22,7 @@ use crate::world::MS;
 const CLIENTS_WORK_NS: u64 = 300 * MS;
 
 /// Timeout for each wait in a scenario, in virtual time.
-const PATIENCE_NS: u64 = 60_000 * MS;
+const TIMEOUT_NS: u64 = 60_000 * MS;
 
 impl World {
     /// Returns a converged group of `count` masters with accurate clocks and a reliable network. Each log retains
@@ -42,11 +42,11 @@ impl World {
         (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::Client));
         settle(self);
         self.check("all members have the same state");
-        self.clients.judge().unwrap_or_else(|violation| panic!("{violation}"));
+        self.clients.check_linearizable().unwrap_or_else(|violation| panic!("{violation}"));
     }
 
     fn check(&self, expected: &str) {
-        if let Some(failure) = self.watch.failure() {
+        if let Some(failure) = self.monitor.failure() {
             let story = Vec::from_iter(self.trace.tail()).join("\n");
             panic!(
                 "{story}\nwhile expecting that {expected}: invariant `{}` is broken: {}",
@@ -57,7 +57,7 @@ impl World {
 
     /// Runs the simulation until `done` returns true.
     fn run_until(&mut self, expected: &str, done: impl Fn(&World) -> bool) {
-        let end = self.now_ns + PATIENCE_NS;
+        let end = self.now_ns + TIMEOUT_NS;
         while !done(self) {
             self.step();
             self.check(expected);

@@ -20,7 +20,7 @@ use mezzo_store::simulated::Died;
 use mezzo_store::{crashed_copy, written_logs};
 use tempfile::TempDir;
 
-use super::states::with_an_arrived_state;
+use super::snapshots::with_an_arrived_state;
 use super::*;
 use crate::masters::disk::Disk;
 
@@ -42,11 +42,11 @@ fn after_death(directory: &Path, lost: u64) -> Disk {
 }
 
 /// Copies of all stores at the time of a crash, by member.
-type Left = Rc<RefCell<BTreeMap<u64, Disk>>>;
+type DisksAtCrash = Rc<RefCell<BTreeMap<u64, Disk>>>;
 
 /// Arranges a crash: the `nth` time that any process reaches the fault point `step`, that process dies.
-fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
-    let left = Left::default();
+fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
+    let left = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
         world.members.keys().map(|id| (*id, directory(world, *id).to_owned())).collect();
     let (slot, mut passed) = (Rc::clone(&left), 0);
@@ -63,7 +63,7 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
 
 /// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then replaces that
 /// member's store with the copy in `left`, which was taken at the moment of the crash. Returns the member's id.
-fn wait_for_crash(world: &mut World, left: &Left, step: &str) -> u64 {
+fn wait_for_crash(world: &mut World, left: &DisksAtCrash, step: &str) -> u64 {
     let expected = format!("a member crashes at {step}");
     let count = world.members.len();
     world.run_until(&expected, |world| world.alive().len() < count);
@@ -117,7 +117,7 @@ fn start_after_loss(world: &mut World, lost: u64) -> Process {
     let disk = after_death(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
     let process =
-        Process::start(disk.open(), &config, &mut world.watch).expect("the process should start");
+        Process::start(disk.open(), &config, &mut world.monitor).expect("the process should start");
     process.node.check_invariants();
     world.check("member 3 has either its old state or the snapshot");
     process

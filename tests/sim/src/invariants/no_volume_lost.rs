@@ -1,4 +1,4 @@
-//! `volumes-are-sacred`: only an explicit destroy deletes a persistent volume's data, and a volume is never offered to
+//! `no-volume-lost`: only an explicit destroy deletes a persistent volume's data, and a volume is never offered to
 //! another role.
 //!
 //! The checker tracks the agents' configured volumes, the create and destroy operations in the log, and the number of
@@ -20,7 +20,7 @@ use crate::volumes::place;
 type VolumeKey = (String, String);
 
 #[derive(Default)]
-pub(super) struct VolumesAreSacred {
+pub(super) struct NoVolumeLost {
     /// The configured volumes of each agent, from its first registration.
     volumes: BTreeMap<String, Resources>,
     /// Volumes whose creation was requested, by agent.
@@ -36,7 +36,7 @@ fn volumes(resources: &[v1::Resource]) -> Resources {
     all.unallocated().persistent_volumes()
 }
 
-impl VolumesAreSacred {
+impl NoVolumeLost {
     fn offered(&self, offer: &v1::Offer) -> Result<(), String> {
         let role = offer.allocation_info.as_ref().and_then(|info| info.role.as_deref());
         let role = role.unwrap_or("*");
@@ -110,9 +110,9 @@ impl VolumesAreSacred {
     }
 }
 
-impl Invariant for VolumesAreSacred {
+impl Invariant for NoVolumeLost {
     fn name(&self) -> &'static str {
-        "volumes-are-sacred"
+        "no-volume-lost"
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {

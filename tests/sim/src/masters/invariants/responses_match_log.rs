@@ -1,4 +1,4 @@
-//! `answers-are-true`: the log's answers match its content.
+//! `responses-match-log`: the log's answers match its content.
 //!
 //! - A proposal is committed at most once, and its proposer is notified of exactly that entry.
 //! - A refused proposal is never committed.
@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
-pub(crate) struct AnswersAreTrue {
+pub(crate) struct ResponsesMatchLog {
     /// Payloads of unanswered proposals, by request id (token).
     proposed: BTreeMap<u64, Vec<u8>>,
     committed: BTreeSet<Vec<u8>>,
@@ -16,8 +16,8 @@ pub(crate) struct AnswersAreTrue {
     reads: BTreeMap<u64, u64>,
 }
 
-impl AnswersAreTrue {
-    pub(crate) const NAME: &str = "answers-are-true";
+impl ResponsesMatchLog {
+    pub(crate) const NAME: &str = "responses-match-log";
 
     pub(crate) fn proposed(&mut self, token: u64, payload: &[u8]) {
         self.proposed.insert(token, payload.to_vec());

@@ -1,4 +1,4 @@
-//! `tasks-outlive-us`: tasks keep running when agent, launcher, master or framework crash and restart.
+//! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and restart.
 //!
 //! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
 //! framework, an exceeded resource or time limit, or the agent leaving the cluster.
@@ -15,7 +15,7 @@ use super::Invariant;
 use crate::fact::{Fact, TaskKey};
 
 #[derive(Default)]
-pub(super) struct TasksOutliveUs {
+pub(super) struct TasksSurviveRestarts {
     /// Tasks that a framework or an operator asked to kill.
     wanted: BTreeSet<TaskKey>,
     completed: BTreeSet<String>,
@@ -29,9 +29,9 @@ pub(super) struct TasksOutliveUs {
     leaving: BTreeSet<usize>,
 }
 
-impl Invariant for TasksOutliveUs {
+impl Invariant for TasksSurviveRestarts {
     fn name(&self) -> &'static str {
-        "tasks-outlive-us"
+        "tasks-survive-restarts"
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {

@@ -1,17 +1,17 @@
-//! `committed-is-for-ever`: all masters receive the same committed entries at the same indices and in the same order,
+//! `state-machine-safety`: all masters receive the same committed entries at the same indices and in the same order,
 //! despite crashes and power loss.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 #[derive(Debug, Default)]
-pub(crate) struct CommittedIsForEver {
+pub(crate) struct StateMachineSafety {
     /// The term and payload of each committed log entry, by log index.
     entries: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
-impl CommittedIsForEver {
-    pub(crate) const NAME: &str = "committed-is-for-ever";
+impl StateMachineSafety {
+    pub(crate) const NAME: &str = "state-machine-safety";
 
     /// Records that `member` received a committed entry. `before` is the index of its previous entry.
     ///

@@ -6,19 +6,19 @@ use mezzo_replicated_log::simulation::check_promises;
 use mezzo_store::Store;
 
 use super::clients::Request;
-use super::invariants::{AnswersAreTrue, CommittedIsForEver, OneLeaderPerTerm, RegistriesAgree};
+use super::invariants::{OneLeaderPerTerm, RegistriesAgree, ResponsesMatchLog, StateMachineSafety};
 use crate::invariants::Failure;
 
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct Monitor {
     pub(crate) leaders: OneLeaderPerTerm,
-    pub(crate) log: CommittedIsForEver,
+    pub(crate) log: StateMachineSafety,
     registries: RegistriesAgree,
-    answers: AnswersAreTrue,
+    answers: ResponsesMatchLog,
     failure: Option<Failure>,
 }
 
-impl Watch {
+impl Monitor {
     pub(crate) fn leads(&mut self, member: u64, term: u64) {
         let seen = self.leaders.leads(member, term);
         self.check(OneLeaderPerTerm::NAME, seen);
@@ -39,7 +39,7 @@ impl Watch {
             LogEvent::Committed { index, term, payload, token } => {
                 let is_new = *index > self.log.last();
                 let seen = self.log.committed(member, before, *index, *term, payload);
-                self.check(CommittedIsForEver::NAME, seen);
+                self.check(StateMachineSafety::NAME, seen);
                 self.answers.committed(*index, payload, *token, is_new)
             }
             LogEvent::Dropped { token, .. } => self.answers.refused(*token),
@@ -48,7 +48,7 @@ impl Watch {
             }
             _ => return,
         };
-        self.check(AnswersAreTrue::NAME, answered);
+        self.check(ResponsesMatchLog::NAME, answered);
     }
 
     /// Checks that `member` has persisted in `store` the state that this outgoing raft message reports, such as a vote.

@@ -3,12 +3,12 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, call};
 
-use super::acts::task;
+use super::actions::task;
 use crate::host::Behaviour;
 use crate::world::World;
 
 impl World {
-    pub(super) fn lie(&mut self, number: usize) {
+    pub(super) fn send_invalid_call(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         let rng = &mut framework.rng;
         match rng.below(10) {

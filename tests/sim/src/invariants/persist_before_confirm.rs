@@ -1,4 +1,4 @@
-//! `persist-before-promise`: masters and agents persist a state change before they tell another process about it.
+//! `persist-before-confirm`: masters and agents persist a state change before they tell another process about it.
 //! Otherwise a crash could undo a change that the other process already relies on.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use crate::fact::{Fact, TaskKey};
 use crate::store::Records;
 
 #[derive(Default)]
-pub(super) struct PersistBeforePromise {
+pub(super) struct PersistBeforeConfirm {
     /// Terminal updates that a framework received, by UUID.
     terminal: BTreeMap<Vec<u8>, TaskKey>,
     /// The agent id that each simulated agent received at its latest registration.
@@ -30,7 +30,7 @@ pub(super) struct PersistBeforePromise {
     leaving: BTreeSet<usize>,
 }
 
-impl PersistBeforePromise {
+impl PersistBeforeConfirm {
     fn ordered(
         &mut self,
         agent: usize,
@@ -146,9 +146,9 @@ fn reports(
     }
 }
 
-impl Invariant for PersistBeforePromise {
+impl Invariant for PersistBeforeConfirm {
     fn name(&self) -> &'static str {
-        "persist-before-promise"
+        "persist-before-confirm"
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! `limits-hold`: a task cannot exceed its limits, nor use resources that it was not given.
+//! `limits-enforced`: a task cannot exceed its limits, nor use resources that it was not given.
 //!
 //! The simulation has no kernel that could enforce limits, so it checks only the accounting. The tasks on a host must
 //! never hold more resources than the host has. No task may be reported as terminal, which frees its resources, while
@@ -15,13 +15,13 @@ use super::Invariant;
 use crate::fact::{Fact, TaskKey};
 
 #[derive(Default)]
-pub(super) struct LimitsHold {
+pub(super) struct LimitsEnforced {
     totals: BTreeMap<usize, Resources>,
     running: BTreeMap<usize, BTreeMap<ContainerId, (TaskKey, Resources)>>,
     completed: BTreeSet<String>,
 }
 
-impl LimitsHold {
+impl LimitsEnforced {
     fn check(&self, agent: usize) -> Result<(), String> {
         let mut used = Resources::default();
         for (key, resources) in self.running.get(&agent).into_iter().flat_map(|all| all.values()) {
@@ -40,9 +40,9 @@ impl LimitsHold {
     }
 }
 
-impl Invariant for LimitsHold {
+impl Invariant for LimitsEnforced {
     fn name(&self) -> &'static str {
-        "limits-hold"
+        "limits-enforced"
     }
 
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {

@@ -4,25 +4,27 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::{Call, call};
 
-use super::{Act, Known, Profile, TASKS_MAX};
+use super::{FrameworkAction, KnownTask, Profile, TASKS_MAX};
 use crate::fact::Fact;
 use crate::host::Behaviour;
 use crate::world::{MS, SimEvent, World};
 
 impl World {
-    pub(crate) fn framework_acts(&mut self, number: usize, act: Act) {
+    pub(crate) fn framework_acts(&mut self, number: usize, act: FrameworkAction) {
         match act {
-            Act::Subscribe => self.subscribe(number),
-            Act::Acknowledge { agent, task, uuid } => self.acknowledge(number, agent, task, uuid),
-            Act::AcknowledgeOperation { agent, operation, uuid } => {
+            FrameworkAction::Subscribe => self.subscribe(number),
+            FrameworkAction::Acknowledge { agent, task, uuid } => {
+                self.acknowledge(number, agent, task, uuid)
+            }
+            FrameworkAction::AcknowledgeOperation { agent, operation, uuid } => {
                 self.acknowledge_operation(number, agent, operation, uuid);
             }
-            Act::Live { round } => {
+            FrameworkAction::Live { round } => {
                 if self.frameworks[number].round == round {
                     self.live(number);
                 }
             }
-            Act::Take => self.accept(number),
+            FrameworkAction::Take => self.accept(number),
         }
     }
 
@@ -37,12 +39,12 @@ impl World {
         };
         if self.settling {
             self.live_later(number, 5_000 * MS);
-            return self.wind_up(number);
+            return self.wind_down(number);
         }
         self.live_later(number, pause);
         let framework = &mut self.frameworks[number];
         if framework.profile == Profile::Lying && framework.rng.chance(60) {
-            return self.lie(number);
+            return self.send_invalid_call(number);
         }
         let weights = match framework.profile {
             Profile::Greedy => [20, 0, 3, 2, 1, 1, 0],
@@ -73,7 +75,7 @@ impl World {
 
     /// Winds down at the end of a run: stops launching and kills tasks that never exit. Offers are held, so that the
     /// invariants can check that all resources are offered.
-    fn wind_up(&mut self, number: usize) {
+    fn wind_down(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         if std::mem::take(&mut framework.suppressed) {
             self.call(number, call::Type::Revive, |_| {});
@@ -122,7 +124,7 @@ impl World {
         let conn = framework.stream.and_then(|stream| self.network.get(stream));
         let Some(master) = conn.map(|conn| conn.master) else { return };
         let id = framework.id.as_ref();
-        self.watch.see(&Fact::Calls { framework: number, id, call: &call });
+        self.monitor.see(&Fact::Calls { framework: number, id, call: &call });
         if framework.cut_until > self.now_ns {
             return;
         }
@@ -211,7 +213,7 @@ impl World {
                 exit_code: if framework.rng.chance(70) { 0 } else { 1 },
                 obeys: framework.rng.chance(80),
             };
-            let known = Known {
+            let known = KnownTask {
                 agent: offer.agent_id.value.clone(),
                 state: TaskState::TaskStaging,
                 over: false,
