@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_can_be_measured() {
+    fn measures_resource_usage_of_process() {
         let own = i32::try_from(std::process::id()).expect("the pid should fit in i32");
         let begin = cpu_nanoseconds(own).expect("CPU time should be readable");
         let mut work = 0u64;

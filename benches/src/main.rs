@@ -1,8 +1,8 @@
 //! The benchmarks behind every figure in the docs. `cargo xtask bench [NAME…]` builds the binaries,
 //! runs this program and generates the results page.
 //!
-//! A benchmark compares Mezzo with a baseline: a *floor* (a minimal implementation of the same
-//! work) or a rival. The two alternate in one run, so a busy machine slows both. Results go to
+//! A benchmark compares Mezzo with a baseline: a minimal implementation of the same work (a *floor*
+//! in the results) or a rival. The two alternate in one run, so a busy machine slows both. Results go to
 //! stdout as one JSON object per line; progress goes to stderr.
 //!
 //! - `allocator`: the cost of allocation.
@@ -13,7 +13,7 @@
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
-//! - `floor`: baselines for `launch`.
+//! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
 //! - `conditions`: scheduling class and system load.
 //! - `simulators`: simulated agents.
@@ -21,11 +21,11 @@
 
 mod allocator;
 mod api;
+mod baseline;
 mod conditions;
 mod counters;
 mod ebpf;
 mod failover;
-mod floor;
 mod images;
 mod launch;
 mod log;
@@ -72,7 +72,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     let outcome = match arguments.as_slice() {
-        [command, name] if command == "floor" => floor::serve(name),
+        [command, name] if command == "baseline" => baseline::serve(name),
         [command, name] if command == "ebpf-work" => ebpf::serve(name),
         [command, rest @ ..] if command == "log-node" => log::serve(rest),
         [command, ..] if command == mesos::containerizer::NAME => mesos::containerizer::run(),

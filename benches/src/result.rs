@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_whether_the_goal_was_met() {
+    fn result_line_reports_whether_goal_was_met() {
         let mut measurement = Measurement {
             name: "a/b",
             value: 2.0,

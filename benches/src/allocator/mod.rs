@@ -1,11 +1,11 @@
 //! `allocator`: measures the allocator alone, on one thread, with thousands of agents.
 //!
 //! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes of the results quote Mesos'
-//! published times, which were measured on other hardware. The baseline, in `floor`, is a minimal DRF allocator that is
+//! published times, which were measured on other hardware. `baseline` is a minimal DRF allocator that is
 //! measured in the same round.
 
+mod baseline;
 mod fixture;
-mod floor;
 mod growth;
 mod mix;
 mod plot;
@@ -17,8 +17,8 @@ use anyhow::{Result, ensure};
 use mezzo_master_allocator::{Allocation, Allocator, Quota};
 use mezzo_types::{Reservation, ReservationKind, Resources};
 
+use self::baseline::BaselineAllocator;
 use self::fixture::{Fixture, machine};
-use self::floor::Floor;
 use crate::conditions::Conditions;
 use crate::counters::resident_kib;
 use crate::launch::Sizes;
@@ -39,7 +39,7 @@ const GRID: [(usize, usize, &str); 7] = [
 ];
 
 /// A decline filter that outlasts the benchmark.
-const FOR_GOOD: Duration = Duration::from_secs(1 << 24);
+const LONG_FILTER: Duration = Duration::from_secs(1 << 24);
 
 /// # Errors
 /// The number of offers does not match the cluster size.
@@ -94,10 +94,10 @@ fn cycles(
     let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
     let machine = machine()?;
     fixture.join(agents, |_| machine.clone());
-    let mut floor = Floor::new(agents, frameworks);
+    let mut baseline_allocator = BaselineAllocator::new(agents, frameworks);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
-        theirs.push(ms(floor.cycle()));
+        theirs.push(ms(baseline_allocator.cycle()));
         ours.extend(rounds(&mut fixture, 1, None)?);
     }
     let baseline = Baseline::paired(&ours, &theirs);
@@ -128,7 +128,7 @@ fn declines(
     conditions: Conditions,
     report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let times = rounds(fixture, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
+    let times = rounds(fixture, sizes.batches.min(frameworks), Some(LONG_FILTER))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
         "one allocation cycle, median of {} round{}; after each round the frameworks decline their offers permanently, \

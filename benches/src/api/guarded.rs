@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use mezzo_sdk::Identity;
 use mezzo_tests::{Cluster, Options};
 
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use super::pollers::batch;
 use super::secured::Keys;
 use crate::conditions::Conditions;
@@ -57,8 +57,9 @@ async fn on(
 ) -> Result<Vec<Measurement>> {
     let Size { rounds, tasks } = *size;
     let conditions = Conditions::now()?;
-    let mut open = Load::subscribe(open.address(), 1, Runs::Nothing).await?;
-    let mut closed = Load::subscribe_as(identity, closed.address(), 1, Runs::Nothing).await?;
+    let mut open = Load::subscribe(open.address(), 1, TaskDuration::Nothing).await?;
+    let mut closed =
+        Load::subscribe_as(identity, closed.address(), 1, TaskDuration::Nothing).await?;
     let mut took = [Vec::new(), Vec::new()];
     // Round 0 is a warm-up. Alternate the order, because the second run benefits from warm caches.
     for round in 0..=rounds {

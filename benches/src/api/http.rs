@@ -93,7 +93,7 @@ fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result
 }
 
 /// Measures the baseline: the time to send `bytes` between two threads over loopback, after a one-byte request.
-pub fn floor(bytes: usize) -> Result<Duration> {
+pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on a loopback port")?;
     let address =
         listener.local_addr().context("cannot get the address of the loopback listener")?;
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_floor_carries_all_bytes() {
-        floor(3 * PIECE + 1).unwrap();
+    fn loopback_baseline_transfers_all_bytes() {
+        loopback_baseline(3 * PIECE + 1).unwrap();
     }
 }

@@ -24,7 +24,7 @@ const PACE: Duration = Duration::from_millis(5);
 
 /// The run time of tasks.
 #[derive(Clone, Copy, Debug)]
-pub enum Runs {
+pub enum TaskDuration {
     Forever,
     /// Tasks end immediately.
     Nothing,
@@ -43,7 +43,7 @@ pub struct Counts {
 
 /// Recorded task latencies, in microseconds.
 #[derive(Debug, Default)]
-pub struct Recorded {
+pub struct TaskLatencies {
     /// Time from ACCEPT to TASK_RUNNING.
     pub to_running: Vec<u64>,
     /// Time from ACCEPT to TASK_FINISHED, minus the task's run time.
@@ -53,7 +53,7 @@ pub struct Recorded {
 #[derive(Debug)]
 struct Shared {
     counts: watch::Sender<Counts>,
-    recorded: Mutex<Option<Recorded>>,
+    recorded: Mutex<Option<TaskLatencies>>,
 }
 
 pub struct Load {
@@ -66,7 +66,7 @@ pub struct Load {
     working: JoinSet<Result<()>>,
 }
 
-struct Scheduled {
+struct LaunchedTask {
     accepted: Instant,
     runs: Option<Duration>,
     running: bool,
@@ -76,7 +76,7 @@ type Answer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
 
 struct Worker {
     name: usize,
-    runs: Runs,
+    runs: TaskDuration,
     calls: Calls,
     events: Events,
     shared: Arc<Shared>,
@@ -84,7 +84,7 @@ struct Worker {
     stopped: watch::Receiver<bool>,
     launched: u64,
     offers: VecDeque<Offer>,
-    tasks: HashMap<String, Scheduled>,
+    tasks: HashMap<String, LaunchedTask>,
     answers: FuturesUnordered<Answer>,
     random: IdSource,
 }
@@ -92,7 +92,7 @@ struct Worker {
 impl Load {
     /// Subscribes the frameworks without launching anything. Call this before agents register. These frameworks keep
     /// unused offers, so the first one to subscribe would otherwise be offered the whole cluster and starve the rest.
-    pub async fn subscribe(master: &str, frameworks: usize, runs: Runs) -> Result<Load> {
+    pub async fn subscribe(master: &str, frameworks: usize, runs: TaskDuration) -> Result<Load> {
         Load::subscribe_as(Identity::default(), master, frameworks, runs).await
     }
 
@@ -101,7 +101,7 @@ impl Load {
         identity: Identity,
         master: &str,
         frameworks: usize,
-        runs: Runs,
+        runs: TaskDuration,
     ) -> Result<Load> {
         let (counts, seen) = watch::channel(Counts::default());
         let shared = Arc::new(Shared { counts, recorded: Mutex::new(None) });
@@ -189,11 +189,11 @@ impl Load {
 
     /// Starts recording latencies.
     pub fn record(&self) {
-        *lock(&self.shared.recorded) = Some(Recorded::default());
+        *lock(&self.shared.recorded) = Some(TaskLatencies::default());
     }
 
     /// Stops recording and returns the latencies.
-    pub fn recorded(&self) -> Recorded {
+    pub fn recorded(&self) -> TaskLatencies {
         lock(&self.shared.recorded).take().unwrap_or_default()
     }
 
@@ -282,7 +282,7 @@ impl Worker {
         let accepted = Instant::now();
         self.launched += placed.len() as u64;
         self.shared.counts.send_modify(|counts| counts.launched += placed.len() as u64);
-        let scheduled = |runs| Scheduled { accepted, runs, running: false };
+        let scheduled = |runs| LaunchedTask { accepted, runs, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, runs)| (id, scheduled(runs))));
         let calls = self.calls.clone();
         // If `placed` is empty, this call declines the offer. The master offers the agent's resources again when more
@@ -294,9 +294,9 @@ impl Worker {
         let number = self.launched + after as u64;
         let task = Task::command(format!("{}.{number}", self.name), "load").cpus(1.0).mem(1024.0);
         match self.runs {
-            Runs::Forever => (task.shell("sleep infinity"), None),
-            Runs::Nothing => (task.shell("true"), Some(Duration::ZERO)),
-            Runs::About(mean) => {
+            TaskDuration::Forever => (task.shell("sleep infinity"), None),
+            TaskDuration::Nothing => (task.shell("true"), Some(Duration::ZERO)),
+            TaskDuration::About(mean) => {
                 let seconds = (mean + mean / 3.0 * self.normal()).max(mean / 30.0);
                 let runs = Duration::from_millis((seconds * 1e3) as u64);
                 (task.shell(format!("sleep {}", runs.as_secs_f64())), Some(runs))
@@ -312,7 +312,7 @@ impl Worker {
 }
 
 impl Shared {
-    fn note(&self, note: impl FnOnce(&mut Recorded)) {
+    fn note(&self, note: impl FnOnce(&mut TaskLatencies)) {
         if let Some(recorded) = &mut *lock(&self.recorded) {
             note(recorded);
         }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::fixture::Fixture;
 use super::http::{self, Encoding};
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};
 
@@ -22,7 +22,7 @@ pub struct Size {
 
 const CALL: &str = r#"{"type":"GET_STATE"}"#;
 /// The polling interval of a browser or a monitoring system.
-const CALM: Duration = Duration::from_secs(1);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FRAMEWORKS: usize = 10;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
@@ -32,14 +32,14 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 }
 
 async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, Runs::Nothing).await?;
+    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Nothing).await?;
     fixture.join(size.agents, "cpus:16;mem:16384")?;
     // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks, so the size of the
     // state stays the same during the measurements.
     batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
     for (name, pause, goal, how) in [
-        ("api/pollers", CALM, Some(Goal::AtMost(1.05)), "each polling once a second"),
+        ("api/pollers", SLOW_POLL_INTERVAL, Some(Goal::AtMost(1.05)), "each polling once a second"),
         // This measurement has no target value. Clients that poll without a pause compete with launches for CPU,
         // however cheap a response is.
         ("api/pollers-eager", Duration::ZERO, None, "each polling without a pause"),

@@ -9,7 +9,7 @@ use mezzo_sdk::{Event, Framework, OfferCapacity, Scheduler, Task};
 use tokio::task::JoinSet;
 
 use super::fixture::Fixture;
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Goal, Measurement, Times};
@@ -42,7 +42,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 
 async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load =
-        Load::subscribe(fixture.address(), size.frameworks, Runs::About(size.mean_s)).await?;
+        Load::subscribe(fixture.address(), size.frameworks, TaskDuration::About(size.mean_s))
+            .await?;
     eprintln!("  {} agents", size.agents);
     fixture.join(size.agents, "cpus:2;mem:2048")?;
     let (master, simulators) = (fixture.master()?, fixture.simulators()?);

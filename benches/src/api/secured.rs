@@ -10,7 +10,7 @@ use mezzo_tests::binary;
 use tempfile::TempDir;
 
 use super::fixture::Fixture;
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use super::pollers::batch;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement};
@@ -47,8 +47,12 @@ struct Side {
 
 impl Side {
     async fn new(fixture: Fixture, identity: Identity, size: &Size) -> Result<Side> {
-        let frameworks =
-            Load::subscribe_as(identity.clone(), fixture.address(), FRAMEWORKS, Runs::Nothing);
+        let frameworks = Load::subscribe_as(
+            identity.clone(),
+            fixture.address(),
+            FRAMEWORKS,
+            TaskDuration::Nothing,
+        );
         let mut side = Side { load: frameworks.await?, fixture, identity };
         side.fixture.join(size.agents, "cpus:16;mem:16384")?;
         batch(&mut side.load, size.tasks).await?;

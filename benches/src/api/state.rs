@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::fixture::Fixture;
 use super::http::{self, Encoding};
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
@@ -38,7 +38,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 }
 
 async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(fixture.address(), size.frameworks, Runs::Forever).await?;
+    let mut load =
+        Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Forever).await?;
     eprintln!("  {} agents", size.agents);
     let slots = size.tasks_per_agent;
     fixture.join(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
@@ -71,7 +72,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
                 ],
             ),
         ] {
-            let what = Read { address: &address, encoding, reads, tasks, names, master };
+            let what = StateReads { address: &address, encoding, reads, tasks, names, master };
             rows.extend(what.measure(&conditions)?);
         }
         for (path, name) in PATHS {
@@ -153,7 +154,7 @@ fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
     Ok(())
 }
 
-struct Read<'a> {
+struct StateReads<'a> {
     address: &'a str,
     encoding: Encoding,
     reads: usize,
@@ -162,25 +163,25 @@ struct Read<'a> {
     master: i32,
 }
 
-impl Read<'_> {
+impl StateReads<'_> {
     fn measure(&self, conditions: &Conditions) -> Result<Vec<Measurement>> {
-        let Read { address, encoding, reads, tasks, names, master } = *self;
+        let StateReads { address, encoding, reads, tasks, names, master } = *self;
         // Warm up the master's caches and the CPU caches.
         let warm = http::read(address, CALL, encoding, |_| {})?;
-        http::floor(warm.bytes)?;
+        http::loopback_baseline(warm.bytes)?;
         let (mut whole, mut first) = (Vec::new(), Vec::new());
-        let mut floors = Vec::new();
+        let mut baseline_ms = Vec::new();
         let before = counters::cpu_nanoseconds(master)?;
         for _ in 0..reads {
             let took = http::read(address, CALL, encoding, |_| {})?;
             whole.push(took.whole);
             first.push(took.first_byte);
-            floors.push(http::floor(warm.bytes)?.as_secs_f64() * 1e3);
+            baseline_ms.push(http::loopback_baseline(warm.bytes)?.as_secs_f64() * 1e3);
         }
         let spent_ms = (counters::cpu_nanoseconds(master)? - before) as f64 / 1e6 / reads as f64;
         let ms =
             |times: &[Duration]| Vec::from_iter(times.iter().map(|time| time.as_secs_f64() * 1e3));
-        let baseline = || Some(Baseline::paired(&ms(&whole), &floors));
+        let baseline = || Some(Baseline::paired(&ms(&whole), &baseline_ms));
         let kind = encoding.mime();
         let goal = match encoding {
             Encoding::Protobuf => Some(Goal::AtMost(150.0)),

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::fixture::Fixture;
 use super::http::{self, Chunks, Encoding};
-use super::load::{Load, Runs};
+use super::load::{Load, TaskDuration};
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Goal, Measurement, Times};
@@ -41,7 +41,7 @@ const WARM_UP: Duration = Duration::from_secs(5);
 
 /// Statistics shared by all watchers.
 #[derive(Default)]
-struct Seen {
+struct WatcherStatistics {
     recording: AtomicBool,
     bytes: AtomicU64,
     /// Times from the creation of an update until a watcher read it, in microseconds.
@@ -56,10 +56,11 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 }
 
 async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, Runs::About(RUNS_S)).await?;
+    let mut load =
+        Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::About(RUNS_S)).await?;
     fixture.join(size.agents, "cpus:16;mem:16384")?;
     eprintln!("  {} watchers", size.watchers);
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(WatcherStatistics::default());
     let (subscribed, mut ready) = watch::channel(0);
     let mut watching = JoinSet::new();
     for number in 0..size.watchers {
@@ -125,7 +126,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
 async fn watch_events(
     address: String,
     decodes: bool,
-    seen: Arc<Seen>,
+    seen: Arc<WatcherStatistics>,
     subscribed: watch::Sender<usize>,
 ) -> Result<()> {
     let mut stream = TcpStream::connect(&address).await.context("cannot connect to the master")?;
@@ -169,7 +170,7 @@ async fn watch_events(
     }
 }
 
-fn note(seen: &Seen, event: &Event, now: Duration) {
+fn note(seen: &WatcherStatistics, event: &Event, now: Duration) {
     let Some(updated) = &event.task_updated else { return };
     seen.updates.fetch_add(1, Ordering::Relaxed);
     let state = updated.status.state();

@@ -18,7 +18,7 @@ use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 use nix::sys::resource::{UsageWho, getrusage};
 
 use self::fixture::Fixture;
-use self::work::Work;
+use self::work::WorkloadProcess;
 pub use self::work::serve;
 use crate::conditions::Conditions;
 use crate::launch::Sizes;
@@ -42,7 +42,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
 fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let mut work = Work::start("datagrams", &fixture.task)?;
+    let mut work = WorkloadProcess::start("datagrams", &fixture.task)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         without.push(work.nanoseconds(EVENTS)?);
@@ -80,7 +80,7 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         [("ebpf/switch", false, 200.0), ("ebpf/switch-with-histogram", true, 350.0)]
     {
         let conditions = Conditions::now()?;
-        let mut work = Work::start("switches", &fixture.task)?;
+        let mut work = WorkloadProcess::start("switches", &fixture.task)?;
         let (mut without, mut with) = (Vec::new(), Vec::new());
         for _ in 0..sizes.batches {
             without.push(work.nanoseconds(EVENTS)?);
@@ -117,13 +117,13 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
 /// starts processes.
 fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let mut work = Work::start("requests", &fixture.task)?;
+    let mut work = WorkloadProcess::start("requests", &fixture.task)?;
     // Warm up the caches.
     work.nanoseconds(REQUESTS)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
         // Alternate which run goes first, with or without eBPF, so that changing machine load affects both alike.
-        let measure = |work: &mut Work, with: &mut Vec<f64>| -> Result<()> {
+        let measure = |work: &mut WorkloadProcess, with: &mut Vec<f64>| -> Result<()> {
             let accounting = open(fixture, true)?;
             with.push(work.nanoseconds(REQUESTS)?);
             accounting.discard()?;
@@ -232,7 +232,12 @@ fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
 
 /// Runs the workload, and returns a text with the mean run time of each eBPF program in `names`. The times come from
 /// the kernel's eBPF statistics, and include the overhead of collecting those statistics.
-fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -> Result<String> {
+fn by_kernel(
+    fixture: &Fixture,
+    work: &mut WorkloadProcess,
+    delays: bool,
+    names: &[&str],
+) -> Result<String> {
     let accounting = open(fixture, delays)?;
     let statistics =
         bpf_run_time_statistics().context("cannot enable the kernel's eBPF run-time statistics")?;

@@ -14,18 +14,18 @@ use super::own_nanoseconds;
 
 const PAYLOAD: [u8; 64] = [0; 64];
 
-pub struct Work {
+pub struct WorkloadProcess {
     child: Child,
     commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
-impl Work {
+impl WorkloadProcess {
     /// Starts the workload `name` (`datagrams`, `switches` or `requests`) in `cgroup`.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start(name: &str, cgroup: &Path) -> Result<Work> {
+    pub fn start(name: &str, cgroup: &Path) -> Result<WorkloadProcess> {
         let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut shell = Command::new("sh");
         shell.args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""]).arg(cgroup).arg(own);
@@ -33,7 +33,7 @@ impl Work {
         let mut child = shell.spawn().with_context(|| format!("cannot start `{name}`"))?;
         let answers = child.stdout.take().context("the workload has no stdout")?;
         let commands = child.stdin.take();
-        Ok(Work { child, commands, answers: BufReader::new(answers) })
+        Ok(WorkloadProcess { child, commands, answers: BufReader::new(answers) })
     }
 
     /// Runs `events` iterations of the workload and returns the CPU time per iteration, in nanoseconds.
@@ -49,7 +49,7 @@ impl Work {
     }
 }
 
-impl Drop for Work {
+impl Drop for WorkloadProcess {
     fn drop(&mut self) {
         // Closing stdin makes the child exit.
         self.commands = None;

@@ -81,9 +81,9 @@ async fn endings(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut times, mut ours, mut floors) = (Times::default(), Vec::new(), Vec::new());
+    let (mut times, mut ours, mut baseline_ms) = (Times::default(), Vec::new(), Vec::new());
     for _ in 0..sizes.rounds {
-        floors.push(bare_ending()?.as_secs_f64() * 1e3);
+        baseline_ms.push(bare_ending()?.as_secs_f64() * 1e3);
         let task = driver.task(&FOREVER);
         let (status, _) = driver.start(&task).await?;
         let command = command_of(cluster, &status)?;
@@ -99,7 +99,7 @@ async fn endings(
         value: times.quantile_ms(part),
         unit: "ms",
         goal: Some(Goal::AtMost(goal)),
-        baseline: Some(Baseline::paired(&ours, &floors)),
+        baseline: Some(Baseline::paired(&ours, &baseline_ms)),
         conditions: conditions.clone(),
         note,
     };

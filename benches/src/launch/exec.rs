@@ -5,8 +5,8 @@ use mezzo_sdk::is_terminal;
 use mezzo_tests::{Cluster, http_get};
 
 use super::{Driver, Sizes};
+use crate::baseline::BaselineProcess;
 use crate::conditions::Conditions;
-use crate::floor::Floor;
 use crate::result::{Baseline, Goal, Measurement, median};
 
 /// Name of the agent's metric for the duration of its latest launch.
@@ -18,17 +18,17 @@ pub(super) async fn measure(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut ours, mut floors) = (Vec::new(), Vec::new());
-    let mut container = Floor::start("container")?;
+    let (mut ours, mut baseline_ms) = (Vec::new(), Vec::new());
+    let mut container = BaselineProcess::start("container")?;
     for _ in 0..sizes.rounds {
         let round = container.rounds(1)?;
-        floors.extend(round.iter().map(|round| round.exec.as_secs_f64() * 1e3));
+        baseline_ms.extend(round.iter().map(|round| round.exec.as_secs_f64() * 1e3));
         let task = driver.task(&["true"]);
         driver.start(&task).await?;
         driver.update(task.id(), is_terminal).await?;
         ours.push(latest(cluster)?);
     }
-    let baseline = Baseline::paired(&ours, &floors);
+    let baseline = Baseline::paired(&ours, &baseline_ms);
     Ok(vec![Measurement {
         name: "launch/request-to-exec",
         value: baseline.ratio,

@@ -17,7 +17,7 @@ use crate::tracepoints::{SYNCS, Tracefs};
 const STARTS_PER_SECOND: u32 = 50;
 const SYNCED_STARTS_PER_SECOND: u32 = 100;
 /// Number of tasks per ACCEPT call when measuring how batched launches reduce the number of disk syncs.
-const TOGETHER: usize = 10;
+const TASKS_PER_ACCEPT: usize = 10;
 
 pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
@@ -51,7 +51,7 @@ pub(super) async fn syncs(
     let tracefs = Tracefs::mount()?;
     let count = (SYNCED_STARTS_PER_SECOND * sizes.seconds) as usize;
     let mut counted = Vec::new();
-    for together in [1, TOGETHER] {
+    for together in [1, TASKS_PER_ACCEPT] {
         let on_agent = tracefs.count(SYNCS, &[agent, launcher], true)?;
         let on_master = tracefs.count(SYNCS, &[master], true)?;
         driver.open_loop(SYNCED_STARTS_PER_SECOND, together, count).await?;
@@ -90,7 +90,7 @@ pub(super) async fn syncs(
             "launch/syncs-master-batched",
             counted[1][1],
             goal,
-            format!("sync calls of the master with {TOGETHER} tasks per ACCEPT"),
+            format!("sync calls of the master with {TASKS_PER_ACCEPT} tasks per ACCEPT"),
         ),
     ])
 }

@@ -1,16 +1,17 @@
-//! Measures completed tasks per second, compared with crun and with the minimal launch implementations in `floor`.
+//! Measures completed tasks per second, compared with crun and with the minimal launch implementations in `baseline`.
 
 use anyhow::Result;
 
 use super::{Driver, Sizes};
+use crate::baseline::{BaselineProcess, Crun};
 use crate::conditions::Conditions;
-use crate::floor::{Crun, Floor};
 use crate::result::{Baseline, Goal, Measurement, median};
 
 pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
     let (mut ours, mut bare, mut by_hand, mut rival) = (vec![], vec![], vec![], vec![]);
-    let (mut spawn, mut container) = (Floor::start("spawn")?, Floor::start("container")?);
+    let (mut spawn, mut container) =
+        (BaselineProcess::start("spawn")?, BaselineProcess::start("container")?);
     let mut crun = Crun::start()?;
     for _ in 0..sizes.batches {
         let rounds = spawn.rounds(sizes.batch)?;

@@ -36,7 +36,7 @@ enum Run {
 /// A function that generates the next log entry.
 type Entries = Box<dyn FnMut() -> Result<Vec<u8>> + Send>;
 
-type Running = Arc<Mutex<Option<Run>>>;
+type CurrentRun = Arc<Mutex<Option<Run>>>;
 
 /// Runs `log-node ID DIRECTORY ADDRESS…`. The addresses are those of all nodes of the group, in order.
 ///
@@ -76,7 +76,7 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         .context("cannot listen on this node's address")?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
-    let running = Running::default();
+    let running = CurrentRun::default();
     let commands = (log.clone(), Arc::clone(&running));
     // This thread runs until the process exits.
     std::thread::spawn(move || listen(&commands.0, &commands.1));
@@ -85,7 +85,7 @@ pub fn serve(arguments: &[String]) -> Result<()> {
 }
 
 /// Executes commands from stdin, and exits the process at end of input.
-fn listen(log: &Log, running: &Running) {
+fn listen(log: &Log, running: &CurrentRun) {
     for order in std::io::stdin().lock().lines().map_while(Result::ok) {
         let begun = begin(&order, log, running);
         if let Err(error) = begun {
@@ -96,7 +96,7 @@ fn listen(log: &Log, running: &Running) {
     std::process::exit(0);
 }
 
-fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
+fn begin(order: &str, log: &Log, running: &CurrentRun) -> Result<()> {
     let mut words = order.split(' ');
     let kind = words.next().context("the benchmark node read an empty command from stdin")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
@@ -131,7 +131,7 @@ fn propose(log: &Log, payload: Vec<u8>) {
     let _ = log.propose(1, payload);
 }
 
-async fn consume(store: &Store, log: &Log, mut events: Events, running: &Running) -> Result<()> {
+async fn consume(store: &Store, log: &Log, mut events: Events, running: &CurrentRun) -> Result<()> {
     let mut batch = Vec::new();
     while events.recv_many(&mut batch, APPLIED_AT_ONCE).await > 0 {
         let mut applied = None;
@@ -160,7 +160,7 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Running
 
 /// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
 /// after the last commit.
-fn committed(log: &Log, running: &Running) -> Result<()> {
+fn committed(log: &Log, running: &CurrentRun) -> Result<()> {
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     match &mut *running {
         Some(Run::One { left, payload, begun, took }) => {

@@ -96,7 +96,7 @@ fn config() -> serde_json::Value {
             "cwd": "/",
         },
         "root": { "path": "rootfs" },
-        "hostname": "floor",
+        "hostname": "baseline",
         "mounts": [
             { "destination": "/proc", "type": "proc", "source": "proc" },
             { "destination": "/usr", "type": "bind", "source": "/usr", "options": ["bind", "ro"] },

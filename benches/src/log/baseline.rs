@@ -1,4 +1,4 @@
-//! Runs the log's baselines (floors) in `floor.c`, which append to one local file or to three replicas over loopback.
+//! Runs the log's baselines in `baseline.c`, which append to one local file or to three replicas over loopback.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-const SOURCE: &str = include_str!("floor.c");
+const SOURCE: &str = include_str!("baseline.c");
 
-/// The running `floor.c` program, which is compiled when the benchmark starts.
-pub struct Floor {
+/// The running `baseline.c` program, which is compiled when the benchmark starts.
+pub struct BaselineLog {
     child: Child,
     commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
-impl Floor {
-    /// Compiles and starts the baseline program `floor.c`. It writes records of `bytes` bytes to files in `dir`.
+impl BaselineLog {
+    /// Compiles and starts the baseline program `baseline.c`. It writes records of `bytes` bytes to files in `dir`.
     ///
     /// # Errors
     /// There is no C compiler, or the program does not start.
-    pub fn start(dir: &Path, bytes: usize) -> Result<Floor> {
-        let (source, program) = (dir.join("floor.c"), dir.join("floor"));
+    pub fn start(dir: &Path, bytes: usize) -> Result<BaselineLog> {
+        let (source, program) = (dir.join("baseline.c"), dir.join("baseline"));
         std::fs::write(&source, SOURCE).context("cannot write the baseline's source")?;
         let compiled = Command::new("cc").arg("-O2").arg("-o").args([&program, &source]).status();
         if !compiled.context("cannot start the C compiler")?.success() {
@@ -33,7 +33,7 @@ impl Floor {
         let mut child = command.spawn().context("cannot start the baseline")?;
         let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
-        Ok(Floor { child, commands, answers: BufReader::new(answers) })
+        Ok(BaselineLog { child, commands, answers: BufReader::new(answers) })
     }
 
     /// Appends `count` records to one file, and syncs after each record.
@@ -44,10 +44,10 @@ impl Floor {
         self.order("raw", count)
     }
 
-    /// Like [`Floor::raw`], but replicates to three files and waits for two of them.
+    /// Like [`BaselineLog::raw`], but replicates to three files and waits for two of them.
     ///
     /// # Errors
-    /// See [`Floor::raw`].
+    /// See [`BaselineLog::raw`].
     pub fn group(&mut self, count: usize) -> Result<Vec<Duration>> {
         self.order("group", count)
     }
@@ -66,7 +66,7 @@ impl Floor {
     }
 }
 
-impl Drop for Floor {
+impl Drop for BaselineLog {
     fn drop(&mut self) {
         // Closing stdin makes the baseline program exit. The replicas that it started exit when their connections to it
         // close.

@@ -1,4 +1,4 @@
-//! The allocator's baseline (floor): a minimal DRF allocator with three numbers per agent and one heap of framework
+//! The allocator's baseline: a minimal DRF allocator with three numbers per agent and one heap of framework
 //! shares. It has no roles, filters, reservations or resource names.
 
 use std::cmp::Reverse;
@@ -16,17 +16,17 @@ struct Offer {
 }
 
 /// The baseline allocator, for a cluster of identical agents.
-pub struct Floor {
+pub struct BaselineAllocator {
     agents: Vec<Amounts>,
     held: Vec<Amounts>,
     total: Amounts,
     offers: Vec<Offer>,
 }
 
-impl Floor {
+impl BaselineAllocator {
     pub fn new(agents: usize, frameworks: usize) -> Self {
         let one = [24_000, 4_096_000, 4_096_000];
-        Floor {
+        BaselineAllocator {
             agents: vec![one; agents],
             held: vec![[0; 3]; frameworks],
             total: one.map(|amount| amount * agents as i64),

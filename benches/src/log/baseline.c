@@ -1,7 +1,7 @@
 /* The minimum cost of a log. `raw` appends a record to a file and syncs it. `group` does so in three processes over
  * loopback, and waits for a majority. There is no index, framing, checksum or recovery.
  *
- * Usage: floor DIRECTORY BYTES. Reads one command per line from stdin: `raw COUNT` or `group COUNT`. Writes the records
+ * Usage: baseline DIRECTORY BYTES. Reads one command per line from stdin: `raw COUNT` or `group COUNT`. Writes the records
  * sequentially, and prints one line for each with its latency in nanoseconds. */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -50,7 +50,7 @@ static int read_all(int fd, void *to, size_t bytes) {
 
 static int log_file(const char *directory, int number) {
     char path[4096];
-    snprintf(path, sizeof path, "%s/floor-%d", directory, number);
+    snprintf(path, sizeof path, "%s/baseline-%d", directory, number);
     int fd = open(path, O_CREAT | O_WRONLY | O_APPEND, 0600);
     if (fd < 0) die(path);
     return fd;
@@ -100,7 +100,7 @@ static void await(struct pollfd *followers, uint64_t number) {
 int main(int argc, char **argv) {
     record_bytes = argc == 3 ? sizeof(uint64_t) + strtoul(argv[2], NULL, 10) : 0;
     if (record_bytes <= sizeof(uint64_t) || record_bytes > sizeof record) {
-        fprintf(stderr, "usage: floor DIRECTORY BYTES\n");
+        fprintf(stderr, "usage: baseline DIRECTORY BYTES\n");
         return 2;
     }
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};

@@ -33,7 +33,7 @@ const LIMITS: [(&str, &str); 5] = [
     ("pids.max", "64"),
 ];
 
-pub(super) struct Floor {
+pub(super) struct MinimalContainer {
     /// Mount point for the container's root.
     root: TempDir,
     /// The parent cgroup in each hierarchy.
@@ -41,9 +41,9 @@ pub(super) struct Floor {
     count: u64,
 }
 
-impl Floor {
-    pub(super) fn new() -> Result<Floor> {
-        let root = tempfile::Builder::new().prefix("mezzo-floor-").tempdir();
+impl MinimalContainer {
+    pub(super) fn new() -> Result<MinimalContainer> {
+        let root = tempfile::Builder::new().prefix("mezzo-baseline-").tempdir();
         let base = Path::new(MOUNT_POINT);
         let mut parents: Vec<PathBuf> = if base.join("cgroup.controllers").exists() {
             vec![base.to_owned()]
@@ -52,14 +52,18 @@ impl Floor {
         };
         ensure!(!parents.is_empty(), "there are no control groups in {MOUNT_POINT}");
         for parent in &mut parents {
-            parent.push(format!("mezzo-floor-{}", std::process::id()));
+            parent.push(format!("mezzo-baseline-{}", std::process::id()));
             fs::create_dir(&parent)
                 .with_context(|| format!("cannot create {}", parent.display()))?;
             // On cgroup v2, enable the controllers for child groups. v1 has no such file.
             let control = parent.join("cgroup.subtree_control");
             let _ = fs::write(control, "+cpu +memory +pids");
         }
-        Ok(Floor { root: root.context("cannot create a temporary directory")?, parents, count: 0 })
+        Ok(MinimalContainer {
+            root: root.context("cannot create a temporary directory")?,
+            parents,
+            count: 0,
+        })
     }
 
     pub(super) fn round(&mut self) -> Result<Round> {
@@ -118,7 +122,7 @@ impl Floor {
     }
 }
 
-impl Drop for Floor {
+impl Drop for MinimalContainer {
     fn drop(&mut self) {
         for parent in &self.parents {
             let _ = fs::remove_dir(parent);
@@ -141,7 +145,7 @@ fn contain(root: &Path, gate: &OwnedFd) -> Result<std::convert::Infallible, Stri
     chdir("/").map_err(at("chdir"))?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, none).map_err(at("proc"))?;
-    sethostname("floor").map_err(at("hostname"))?;
+    sethostname("baseline").map_err(at("hostname"))?;
     let program = std::ffi::CString::new(PROGRAM).map_err(|error| error.to_string())?;
     execve(&program, &[&program], &[] as &[&std::ffi::CStr]).map_err(at("exec"))
 }

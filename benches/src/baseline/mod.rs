@@ -1,7 +1,7 @@
-//! Baselines for the launch benchmarks: two floors, which do the minimum of kernel work, and a
+//! Baselines for the launch benchmarks: two minimal implementations, which do only the unavoidable kernel work, and a
 //! rival.
 //!
-//! Each floor is a single-threaded child process that runs rounds on request, so that the floor and
+//! Each minimal implementation is a single-threaded child process that runs rounds on request, so that the baseline and
 //! Mezzo can alternate within one run.
 //!
 //! - `spawn`: vfork and exec, without isolation.
@@ -32,27 +32,27 @@ pub struct Round {
     pub life: Duration,
 }
 
-/// A child process that runs a floor: a minimal implementation of a launch, used as a baseline.
-pub struct Floor {
+/// A child process that runs a baseline: a minimal implementation of a launch.
+pub struct BaselineProcess {
     child: Child,
     commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
-impl Floor {
+impl BaselineProcess {
     /// Starts the child process that runs the baseline `name`: `spawn` or `container`.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start(name: &str) -> Result<Floor> {
+    pub fn start(name: &str) -> Result<BaselineProcess> {
         let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut command = Command::new(own);
-        command.args(["floor", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(["baseline", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child =
             command.spawn().with_context(|| format!("cannot start the baseline `{name}`"))?;
         let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
-        Ok(Floor { child, commands, answers: BufReader::new(answers) })
+        Ok(BaselineProcess { child, commands, answers: BufReader::new(answers) })
     }
 
     /// Runs the baseline `count` times in sequence, and returns the timings of each round.
@@ -76,7 +76,7 @@ impl Floor {
     }
 }
 
-impl Drop for Floor {
+impl Drop for BaselineProcess {
     fn drop(&mut self) {
         // Closing stdin makes the child exit.
         self.commands = None;
@@ -93,8 +93,8 @@ pub fn serve(name: &str) -> Result<()> {
     let round: &mut dyn FnMut() -> Result<Round> = match name {
         "spawn" => &mut spawn::round,
         "container" => {
-            let mut floor = container::Floor::new()?;
-            return serve_rounds(&mut || floor.round());
+            let mut container = container::MinimalContainer::new()?;
+            return serve_rounds(&mut || container.round());
         }
         _ => bail!("unknown baseline `{name}`"),
     };
