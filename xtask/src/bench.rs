@@ -21,7 +21,7 @@ const BENCHES: &str = "mezzo-benches";
 const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated"];
 
 /// Benchmarks that need no other binaries.
-const ALONE: [&str; 2] = ["allocator", "log"];
+const STANDALONE: [&str; 2] = ["allocator", "log"];
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -45,7 +45,8 @@ pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_bench()?;
     // Build only these packages: a workspace build would enable test-only features.
     let mut build = cargo::release_command(["build", "--locked", "--release"]);
-    let is_alone = !names.is_empty() && names.iter().all(|name| ALONE.contains(&name.as_str()));
+    let is_alone =
+        !names.is_empty() && names.iter().all(|name| STANDALONE.contains(&name.as_str()));
     let programs = if is_alone { &[] } else { PROGRAMS };
     build.args(["--package", BENCHES]);
     build.args(programs.iter().flat_map(|package| ["--package", package]));

@@ -4,13 +4,13 @@
 //! Ctrl-C.
 //!
 //! - `cluster`: starts and removes the master and the agent.
-//! - `acts`, `image`: the scenarios.
+//! - `scenarios`, `image`: the scenarios.
 //! - `processes`: reads `/proc` to check Mezzo's reports.
 
-mod acts;
 mod cluster;
 mod image;
 mod processes;
+mod scenarios;
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ use self::cluster::Cluster;
 use crate::{cargo, host, registry};
 
 /// The result of one scenario, shown as one line of the demo's table.
-struct Act {
+struct ScenarioResult {
     shown: &'static str,
     outcome: Result<String>,
     seconds: f64,
@@ -53,42 +53,42 @@ fn play(cluster: &mut Cluster) -> Result<()> {
     cluster.start_agent()?;
     cluster.wait_for_agent()?;
 
-    type Play = fn(&mut Cluster) -> Result<String>;
-    let program: [(&'static str, Play); 5] = [
-        ("a CPU burner is limited to its share", acts::burner),
-        ("a memory hog is killed and reported", acts::hog),
-        ("a task survives kill -9 of the agent", acts::survivor),
+    type Scenario = fn(&mut Cluster) -> Result<String>;
+    let program: [(&'static str, Scenario); 5] = [
+        ("a CPU burner is limited to its share", scenarios::burner),
+        ("a memory hog is killed and reported", scenarios::hog),
+        ("a task survives kill -9 of the agent", scenarios::survivor),
         ("an image is pulled and runs", image::run),
-        ("a batch of 200 short tasks", acts::batch),
+        ("a batch of 200 short tasks", scenarios::batch),
     ];
-    let mut acts = Vec::new();
-    for (shown, act) in program {
+    let mut results = Vec::new();
+    for (shown, scenario) in program {
         println!("… {shown}");
         let begin = Instant::now();
-        let outcome = act(cluster);
+        let outcome = scenario(cluster);
         let seconds = begin.elapsed().as_secs_f64();
-        acts.push(Act { shown, outcome, seconds });
+        results.push(ScenarioResult { shown, outcome, seconds });
         // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.
         cluster.interrupted()?;
     }
-    print_table(&acts);
-    let failed = acts.iter().filter(|act| act.outcome.is_err()).count();
+    print_table(&results);
+    let failed = results.iter().filter(|result| result.outcome.is_err()).count();
     if failed > 0 {
-        bail!("{failed} of {} scenarios failed", acts.len());
+        bail!("{failed} of {} scenarios failed", results.len());
     }
     Ok(())
 }
 
-fn print_table(acts: &[Act]) {
-    let width = acts.iter().map(|act| act.shown.len()).max().unwrap_or(0);
+fn print_table(results: &[ScenarioResult]) {
+    let width = results.iter().map(|result| result.shown.len()).max().unwrap_or(0);
     println!("\n{:<width$}  {:<6}  {:>6}  measurement", "scenario", "result", "s");
     println!("{:-<width$}  {:-<6}  {:->6}  {:-<40}", "", "", "", "");
-    for act in acts {
-        let (result, seen) = match &act.outcome {
+    for result in results {
+        let (status, seen) = match &result.outcome {
             Ok(seen) => ("ok", seen.clone()),
             Err(error) => ("FAILED", format!("{error:#}")),
         };
-        println!("{:<width$}  {result:<6}  {:>6.1}  {seen}", act.shown, act.seconds);
+        println!("{:<width$}  {status:<6}  {:>6.1}  {seen}", result.shown, result.seconds);
     }
     println!();
 }

@@ -43,7 +43,7 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     std::thread::spawn(move || forward(BufReader::new(stdout), &sender));
     // Ignore a send error: it means that this function has already returned and no longer needs the exit status.
     std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
-    let (mut slow, mut hung) = (Slow::default(), Vec::new());
+    let (mut slow, mut hung) = (SlowTests::default(), Vec::new());
     let mut failures = Failures::default();
     let status = loop {
         match events.recv_timeout(silence) {
@@ -93,11 +93,11 @@ fn forward(mut from: impl BufRead, sender: &mpsc::Sender<Event>) {
 
 /// Tests that libtest reports as running for over a minute.
 #[derive(Default)]
-struct Slow {
+struct SlowTests {
     tests: BTreeSet<String>,
 }
 
-impl Slow {
+impl SlowTests {
     fn parse_line(&mut self, line: &str) {
         let Some(told) = line.strip_prefix("test ") else { return };
         if let Some((test, _)) = told.split_once(" has been running for over") {
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn tracks_slow_test_until_it_finishes() {
-        let mut slow = Slow::default();
+        let mut slow = SlowTests::default();
         for line in [
             "test a::b has been running for over 60 seconds",
             "test c has been running for over 60 seconds",

@@ -9,167 +9,183 @@ use anyhow::{Context, Result, bail};
 
 use crate::{environment, vm};
 
-struct Need {
+struct Package {
     package: &'static str,
     reason: &'static str,
     present: fn() -> bool,
 }
 
-const TO_BUILD: &[Need] = &[
-    Need { package: "g++", reason: "provides the C++ library", present: || on_path("c++") },
-    Need { package: "clang", reason: "compiles RocksDB", present: || on_path("clang++") },
-    Need {
+const TO_BUILD: &[Package] = &[
+    Package { package: "g++", reason: "provides the C++ library", present: || on_path("c++") },
+    Package { package: "clang", reason: "compiles RocksDB", present: || on_path("clang++") },
+    Package {
         package: "ccache",
         reason: "keeps RocksDB's objects, so that it is compiled once per machine",
         present: || on_path("ccache"),
     },
-    Need {
+    Package {
         package: "libclang-dev",
         reason: "reads RocksDB's C header for its Rust bindings",
         present: has_libclang,
     },
-    Need { package: "make", reason: "compiles libbpf for tests", present: || on_path("make") },
-    Need {
+    Package { package: "make", reason: "compiles libbpf for tests", present: || on_path("make") },
+    Package {
         package: "libjemalloc-dev",
         reason: "provides a prebuilt memory allocator",
         present: || jemalloc().exists(),
     },
-    Need {
+    Package {
         package: "pkg-config",
         reason: "finds libbpf's dependencies",
         present: || on_path("pkg-config"),
     },
-    Need {
+    Package {
         package: "libelf-dev",
         reason: "lets libbpf read objects",
         present: || Path::new("/usr/include/libelf.h").exists(),
     },
-    Need {
+    Package {
         package: "zlib1g-dev",
         reason: "lets libbpf read compressed objects",
         present: || Path::new("/usr/include/zlib.h").exists(),
     },
-    Need {
+    Package {
         package: "libseccomp-dev",
         reason: "compiles seccomp filters",
         present: || Path::new("/usr/include/seccomp.h").exists(),
     },
-    Need {
+    Package {
         package: "protobuf-compiler",
         reason: "compiles the raft crate's messages",
         present: || on_path("protoc"),
     },
 ];
 
-const TO_TEST: &[Need] = &[
-    Need {
+const TO_TEST: &[Package] = &[
+    Package {
         package: "python3-venv",
         reason: "runs pymesos, an independent Mesos client",
         present: || succeeds("python3", &["-c", "import venv, ensurepip"]),
     },
-    Need {
+    Package {
         package: "systemd",
         reason: "starts the packaged daemons, in a container of its own",
         present: || Path::new("/lib/systemd/systemd").exists() && on_path("systemd-analyze"),
     },
-    Need { package: "curl", reason: "calls the HTTP API", present: || on_path("curl") },
-    Need {
+    Package { package: "curl", reason: "calls the HTTP API", present: || on_path("curl") },
+    Package {
         package: "chromium",
         reason: "tests cross-site requests",
         present: || on_path("chromium"),
     },
-    Need { package: "openssl", reason: "inspects TLS connections", present: || on_path("openssl") },
-    Need { package: "iproute2", reason: "sets up network namespaces", present: || on_path("ip") },
-    Need {
+    Package {
+        package: "openssl",
+        reason: "inspects TLS connections",
+        present: || on_path("openssl"),
+    },
+    Package {
+        package: "iproute2",
+        reason: "sets up network namespaces",
+        present: || on_path("ip"),
+    },
+    Package {
         package: "nftables",
         reason: "simulates one-way network partitions",
         present: || on_path("nft"),
     },
-    Need {
+    Package {
         package: "e2fsprogs",
         reason: "makes the small disks that tests fill and break",
         present: || on_path("mkfs.ext4"),
     },
-    Need {
+    Package {
         package: "btrfs-progs",
         reason: "makes the disk whose quota a test uses up",
         present: || on_path("mkfs.btrfs"),
     },
-    Need {
+    Package {
         package: "docker-registry",
         reason: "serves the images that tests pull",
         present: || on_path("docker-registry"),
     },
-    Need {
+    Package {
         package: "apache2-utils",
         reason: "writes the password file of the registry",
         present: || on_path("htpasswd"),
     },
-    Need {
+    Package {
         package: "zookeeper",
         reason: "tests master discovery",
         present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),
     },
-    Need {
+    Package {
         package: "python3-dev",
         reason: "compiles a dependency of pymesos",
         present: || succeeds("python3", &["-c", PYTHON_HEADER]),
     },
 ];
 
-const TUTORIAL: &[Need] = &[
-    Need { package: "curl", reason: "calls the sample server", present: || on_path("curl") },
-    Need { package: "python3", reason: "runs the sample server", present: || on_path("python3") },
-    Need { package: "iproute2", reason: "sets up network namespaces", present: || on_path("ip") },
+const TUTORIAL: &[Package] = &[
+    Package { package: "curl", reason: "calls the sample server", present: || on_path("curl") },
+    Package {
+        package: "python3",
+        reason: "runs the sample server",
+        present: || on_path("python3"),
+    },
+    Package {
+        package: "iproute2",
+        reason: "sets up network namespaces",
+        present: || on_path("ip"),
+    },
 ];
 
-const TO_PACKAGE: &[Need] = &[
-    Need {
+const TO_PACKAGE: &[Package] = &[
+    Package {
         package: "dpkg-dev",
         reason: "computes the package's dependencies",
         present: || on_path("dpkg-shlibdeps"),
     },
-    Need { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
+    Package { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
 ];
 
-const TO_BUILD_IMAGES: &[Need] = &[
-    Need {
+const TO_BUILD_IMAGES: &[Package] = &[
+    Package {
         package: "busybox-static",
         reason: "is the content of sample and test images",
         present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
     },
-    Need { package: "umoci", reason: "builds images", present: || on_path("umoci") },
-    Need { package: "skopeo", reason: "copies images", present: || on_path("skopeo") },
+    Package { package: "umoci", reason: "builds images", present: || on_path("umoci") },
+    Package { package: "skopeo", reason: "copies images", present: || on_path("skopeo") },
 ];
 
-const TO_BENCH: &[Need] = &[
-    Need {
+const TO_BENCH: &[Package] = &[
+    Package {
         package: "docker-registry",
         reason: "serves images",
         present: || on_path("docker-registry"),
     },
-    Need {
+    Package {
         package: "podman",
         reason: "is the baseline of the image benchmarks",
         present: || on_path("podman"),
     },
-    Need { package: "runc", reason: "runs Podman's containers", present: || on_path("runc") },
-    Need {
+    Package { package: "runc", reason: "runs Podman's containers", present: || on_path("runc") },
+    Package {
         package: "crun",
         reason: "is the baseline of the launch benchmarks",
         present: || on_path("crun"),
     },
-    Need {
+    Package {
         package: "iproute2",
         reason: "sets up the network namespace of the rivals benchmark",
         present: || on_path("ip"),
     },
-    Need {
+    Package {
         package: "libsvn1",
         reason: "provides libraries that Mesos links to",
         present: || library("libsvn_delta-1.so.1").exists(),
     },
-    Need {
+    Package {
         package: "libsasl2-modules",
         reason: "provides the authentication mechanism that Mesos loads",
         present: || library("sasl2/libcrammd5.so").exists(),
@@ -177,33 +193,33 @@ const TO_BENCH: &[Need] = &[
 ];
 
 /// Packages for the virtual machine.
-const MACHINE: &[Need] = &[
-    Need {
+const MACHINE: &[Package] = &[
+    Package {
         package: "qemu-system-x86",
         reason: "runs the virtual machine",
         present: || on_path("qemu-system-x86_64"),
     },
-    Need {
+    Package {
         package: "qemu-system-common",
         reason: "shares the host's files with the virtual machine",
         present: || vm::file_server().is_some(),
     },
-    Need {
+    Package {
         package: "seabios",
         reason: "boots the virtual machine",
         present: || Path::new("/usr/share/seabios/bios-256k.bin").exists(),
     },
-    Need {
+    Package {
         package: "busybox-static",
         reason: "runs the virtual machine's init script",
         present: || Path::new("/bin/busybox").exists(),
     },
-    Need {
+    Package {
         package: "kmod",
         reason: "resolves kernel module dependencies",
         present: || Path::new("/sbin/modprobe").exists(),
     },
-    Need {
+    Package {
         package: "e2fsprogs",
         reason: "formats the virtual machine's disk",
         present: || Path::new("/sbin/mkfs.ext4").exists(),
@@ -211,20 +227,20 @@ const MACHINE: &[Need] = &[
 ];
 
 /// Packages to install if no installed rustc has the standard library's sources.
-const RUSTC_WITH_SOURCES: &[Need] = &[
-    Need {
+const RUSTC_WITH_SOURCES: &[Package] = &[
+    Package {
         package: "rustc-web",
         reason: "compiles eBPF programs",
         present: || Path::new("/usr/bin/rustc").exists(),
     },
-    Need {
+    Package {
         package: "rust-web-src",
         reason: "is the library that eBPF programs are compiled with",
         present: || Path::new("/usr/lib/rustlib/src/rust/library/Cargo.lock").exists(),
     },
 ];
 
-const LLVM: &[Need] = &[Need {
+const LLVM: &[Package] = &[Package {
     package: "llvm-22-dev",
     reason: "is needed to build the eBPF linker",
     present: || Path::new("/usr/lib/llvm-22/bin/llvm-config").exists(),
@@ -329,7 +345,7 @@ fn library(name: &str) -> PathBuf {
     format!("/usr/lib/{}-linux-gnu/{name}", std::env::consts::ARCH).into()
 }
 
-fn prepare(needs: &[Need]) -> Result<()> {
+fn prepare(needs: &[Package]) -> Result<()> {
     let missing = Vec::from_iter(needs.iter().filter(|need| !(need.present)()));
     if missing.is_empty() {
         return Ok(());

@@ -5,7 +5,7 @@
 //! - `prebuilt`: installs RocksDB and mdBook from conda-forge.
 //! - `cargo`: runs child commands.
 //! - `ebpf`: builds and checks the eBPF object.
-//! - `law`: checks the dependency rules between crates.
+//! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
 //! - `verify`: runs the static checks.
 //! - `test`: runs all checks of CI.
 //! - `hangs`: kills tests that hang.
@@ -21,6 +21,7 @@ mod bench;
 mod cargo;
 mod chaos;
 mod demo;
+mod dependency_rules;
 mod dist;
 mod docs;
 mod ebpf;
@@ -29,7 +30,6 @@ mod failures;
 mod hangs;
 mod host;
 mod kills;
-mod law;
 mod outages;
 mod prebuilt;
 mod registry;
@@ -118,7 +118,7 @@ fn main() -> ExitCode {
         },
         Command::Verify => verify::run(),
         Command::Fix => verify::fix(),
-        Command::Law => law::run(),
+        Command::Law => dependency_rules::run(),
         Command::Sim { tier, seed, count, steps, trace } => {
             sim::run(tier, seed, count, steps, trace)
         }

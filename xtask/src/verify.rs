@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::steps::Steps;
-use crate::{cargo, ebpf, host, law};
+use crate::{cargo, dependency_rules, ebpf, host};
 
 /// `cargo xtask verify`.
 ///
@@ -23,7 +23,7 @@ pub fn all(steps: &mut Steps) {
         let ebpf = ["fmt", "--manifest-path", "agent-ebpf/Cargo.toml", "--check"];
         cargo::run(cargo::command(ebpf))
     });
-    steps.run("law", law::run);
+    steps.run("law", dependency_rules::run);
     steps.run("ebpf", ebpf::verify);
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];

@@ -71,7 +71,7 @@ impl Machine {
             accelerator.description()
         );
         let mut qemu =
-            Running(self.qemu(&work, &accelerator).spawn().context("cannot start QEMU")?);
+            KillOnDrop(self.qemu(&work, &accelerator).spawn().context("cannot start QEMU")?);
         let written = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
         let copier = std::thread::spawn(move || copy(written));
         let ended = until_ended(&mut qemu.0, limit, &interrupted);
@@ -206,9 +206,9 @@ fn copy(mut from: ChildStdout) -> std::io::Result<()> {
 }
 
 /// A child process that is killed on drop.
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.0.kill();
@@ -246,7 +246,7 @@ pub fn file_server() -> Option<&'static str> {
 }
 
 /// Starts virtiofsd, which shares the host's `/` with the guest through a socket.
-fn serve_files(work: &Path) -> Result<Running> {
+fn serve_files(work: &Path) -> Result<KillOnDrop> {
     let program =
         file_server().context("virtiofsd not found; install Debian's qemu-system-common")?;
     let (socket, log) = (work.join("files.socket"), work.join("files.log"));
@@ -257,7 +257,7 @@ fn serve_files(work: &Path) -> Result<Running> {
         server.args(["-o", option]);
     }
     server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
-    let mut server = Running(server.spawn().with_context(|| format!("cannot start {program}"))?);
+    let mut server = KillOnDrop(server.spawn().with_context(|| format!("cannot start {program}"))?);
     let begin = Instant::now();
     while !socket.exists() {
         let ended = server.0.try_wait().context("cannot wait for virtiofsd")?;

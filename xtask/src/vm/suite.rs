@@ -21,7 +21,7 @@ const PROGRAM_LIMIT_S: u32 = 900;
 const TIME_SCALE: &str = "5";
 
 /// A selection of tests from one test binary.
-struct Part {
+struct TestSelection {
     package: &'static str,
     /// Name of the cargo target: an integration test or the library.
     target: &'static str,
@@ -29,17 +29,17 @@ struct Part {
     names: &'static [&'static str],
 }
 
-const PARTS: &[Part] = &[
+const SELECTIONS: &[TestSelection] = &[
     // Tests of the eBPF programs.
-    Part { package: "mezzo-agent-accounting", target: "kernel", names: &[] },
+    TestSelection { package: "mezzo-agent-accounting", target: "kernel", names: &[] },
     // Tests of limits, kills and usage, with all controllers in the cgroup v2 hierarchy.
-    Part {
+    TestSelection {
         package: "mezzo-agent-containerizer",
         target: "mezzo_agent_containerizer",
         names: &["accounts::", "cgroups::", "isolators::", "kernel_tests::", "launch::"],
     },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
-    Part {
+    TestSelection {
         package: "mezzo-tests",
         target: "e2e",
         names: &[
@@ -66,20 +66,20 @@ pub fn run() -> Result<()> {
     host::prepare_machine()?;
     let programs = programs()?;
     let mut script = String::from("failed=0\n");
-    for part in PARTS {
-        let key = (part.package.to_owned(), part.target.to_owned());
+    for selection in SELECTIONS {
+        let key = (selection.package.to_owned(), selection.target.to_owned());
         let (path, directory) = programs.get(&key).with_context(|| {
             format!(
                 "cargo did not build the test binary {} of package {}",
-                part.target, part.package
+                selection.target, selection.package
             )
         })?;
-        check_names(path, part.names)?;
+        check_names(path, selection.names)?;
         writeln!(script, "cd {}", quoted(&directory.display().to_string()))?;
-        writeln!(script, "echo; echo '== {}, {}'", part.package, part.target)?;
+        writeln!(script, "echo; echo '== {}, {}'", selection.package, selection.target)?;
         write!(script, "timeout --kill-after=10 {PROGRAM_LIMIT_S} ")?;
         write!(script, "{}", quoted(&path.display().to_string()))?;
-        for name in part.names {
+        for name in selection.names {
             write!(script, " {}", quoted(name))?;
         }
         writeln!(script, " || {{ echo \"ended with $?\"; failed=1; }}")?;

@@ -85,10 +85,11 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// Standalone tools that no crate may depend on.
-const APART: &[&str] = &["mezzo-agent-simulated"];
+const STANDALONE: &[&str] = &["mezzo-agent-simulated"];
 
 /// Crates that may depend on both master and agent.
-const MEETING_PLACES: &[&str] = &["mezzo", "mezzo-tests", "mezzo-tests-sim", "mezzo-benches"];
+const MAY_USE_MASTER_AND_AGENT: &[&str] =
+    &["mezzo", "mezzo-tests", "mezzo-tests-sim", "mezzo-benches"];
 
 /// Crates with lint tables of their own.
 const OWN_LINTS: &[(&str, &str)] = &[
@@ -114,18 +115,21 @@ const OWNED_RECORDS: &[(&str, &str)] = &[
 /// Fails with a list of all violations, or if cargo cannot report the dependencies.
 pub fn run() -> Result<()> {
     let workspace = Workspace::read()?;
-    let mut breaches = workspace.breaches();
+    let mut violations = workspace.violations();
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
             .with_context(|| format!("cannot read {path}"))?;
         let fields = shared_fields(&source, record)
             .with_context(|| format!("{path} has no struct {record}; update OWNED_RECORDS"))?;
-        breaches.extend(fields.iter().map(|field| {
+        violations.extend(fields.iter().map(|field| {
             format!("{path}: `{record}::{field}` is visible to other parts; add a method instead")
         }));
     }
-    if !breaches.is_empty() {
-        bail!("the dependency rules of ARCHITECTURE.md are violated:\n  {}", breaches.join("\n  "));
+    if !violations.is_empty() {
+        bail!(
+            "the dependency rules of ARCHITECTURE.md are violated:\n  {}",
+            violations.join("\n  ")
+        );
     }
     let pure = workspace.deep.len();
     println!("the dependency law holds: {} crates, {pure} of them pure", workspace.members.len());
@@ -186,29 +190,29 @@ impl Workspace {
         Ok(workspace)
     }
 
-    fn breaches(&self) -> Vec<String> {
-        let mut breaches = Vec::new();
+    fn violations(&self) -> Vec<String> {
+        let mut violations = Vec::new();
         for (name, deep) in &self.deep {
             for impure in deep.iter().filter(|dependency| is_impure(dependency)) {
-                breaches.push(format!(
+                violations.push(format!(
                     "{name} must be free of I/O, clocks and randomness, but depends on {impure}"
                 ));
             }
         }
         for (name, member) in &self.members {
             for dependency in &member.dependencies {
-                breaches.extend(self.breach(name, dependency));
+                violations.extend(self.violation(name, dependency));
             }
             let may = OWN_LINTS.iter().any(|(own, _)| own == name);
             if !member.takes_workspace_lints && !may {
-                breaches.push(format!("{name} lacks `[lints] workspace = true`"));
+                violations.push(format!("{name} lacks `[lints] workspace = true`"));
             }
         }
-        breaches
+        violations
     }
 
-    fn breach(&self, name: &str, dependency: &str) -> Option<String> {
-        let meets = MEETING_PLACES.contains(&name);
+    fn violation(&self, name: &str, dependency: &str) -> Option<String> {
+        let meets = MAY_USE_MASTER_AND_AGENT.contains(&name);
         let sides = (side(name), side(dependency));
         if let (own, Some(other)) = sides
             && own != Some(other)
@@ -221,12 +225,12 @@ impl Workspace {
                 "xtask must not depend on product crates, but depends on {dependency}"
             ));
         }
-        if APART.contains(&dependency) {
+        if STANDALONE.contains(&dependency) {
             return Some(format!("{dependency} is a standalone tool, but {name} depends on it"));
         }
         if sides == (Some("agent"), Some("agent")) && !is_lower_layer(name, dependency) {
             return Some(format!(
-                "{name} must not depend on {dependency}; see AGENT_LAYERS in xtask/src/law.rs"
+                "{name} must not depend on {dependency}; see AGENT_LAYERS in xtask/src/dependency_rules.rs"
             ));
         }
         let owner = ONE_IMPORTER.iter().find(|(only, _)| *only == dependency)?.1;
@@ -285,7 +289,7 @@ mod tests {
 
     #[test]
     fn accepts_allowed_dependencies() {
-        let mut lawful = workspace(&[
+        let mut valid = workspace(&[
             ("mezzo", &["mezzo-master", "mezzo-agent", "tokio"]),
             ("mezzo-master", &["mezzo-master-core", "mezzo-types", "tokio"]),
             ("mezzo-agent", &["mezzo-agent-core", "mezzo-types"]),
@@ -295,8 +299,8 @@ mod tests {
             ("xtask", &["anyhow"]),
         ]);
         let pure = BTreeSet::from(["prost".to_owned(), "thiserror".to_owned()]);
-        lawful.deep.insert("mezzo-types".to_owned(), pure);
-        assert_eq!(lawful.breaches(), Vec::<String>::new());
+        valid.deep.insert("mezzo-types".to_owned(), pure);
+        assert_eq!(valid.violations(), Vec::<String>::new());
     }
 
     #[test]
@@ -320,9 +324,9 @@ mod tests {
                 "mezzo-types" => workspace(&[(name, &[dependency])]),
                 _ => broken,
             };
-            let breaches = broken.breaches();
-            assert_eq!(breaches.len(), 1, "{name} -> {dependency}: {breaches:?}");
-            assert!(breaches[0].contains(expected), "{breaches:?} does not say `{expected}`");
+            let violations = broken.violations();
+            assert_eq!(violations.len(), 1, "{name} -> {dependency}: {violations:?}");
+            assert!(violations[0].contains(expected), "{violations:?} does not say `{expected}`");
         }
     }
 
@@ -339,9 +343,9 @@ mod tests {
         let mut broken = workspace(&[("mezzo-master-core", &["mezzo-types"])]);
         let deep = ["mezzo-types", "tokio-util", "raft-proto"].map(str::to_owned);
         broken.deep.insert("mezzo-master-core".to_owned(), deep.into());
-        let breaches = broken.breaches();
-        assert_eq!(breaches.len(), 2, "{breaches:?}");
-        assert!(breaches.iter().any(|breach| breach.ends_with("depends on tokio-util")));
+        let violations = broken.violations();
+        assert_eq!(violations.len(), 2, "{violations:?}");
+        assert!(violations.iter().any(|violation| violation.ends_with("depends on tokio-util")));
         assert!(!is_impure("randomness") && !is_impure("timeless") && is_impure("time"));
     }
 
@@ -351,7 +355,7 @@ mod tests {
         for member in broken.members.values_mut() {
             member.takes_workspace_lints = false;
         }
-        assert_eq!(broken.breaches(), ["mezzo-types lacks `[lints] workspace = true`"]);
+        assert_eq!(broken.violations(), ["mezzo-types lacks `[lints] workspace = true`"]);
         assert!(takes_workspace_lints("[package]\n\n[lints]\nworkspace = true\n"));
         assert!(!takes_workspace_lints("[lints.rust]\nunsafe_code = \"allow\"\n"));
     }
