@@ -1,4 +1,4 @@
-"""An executor on pymesos that does what its framework tells it.
+"""A pymesos executor that carries out its framework's commands.
 
 A task's data selects its behaviour: `finish` ends at once, `wait` ends on a kill or the message `finish TASK`, and
 `crash` exits the executor.

@@ -87,7 +87,7 @@ class Subscription(unittest.TestCase):
     def test_updates_are_acknowledged_when_they_have_been_handled(self):
         self.driver()
         session = self.accept()
-        # From the master itself: must not be acknowledged.
+        # An update that the master generated must not be acknowledged.
         session.send(update("a"))
         session.send(update("a", uuid=1))
         self.assertEqual(self.scheduler.next(), ("update", "a"))

@@ -1,8 +1,8 @@
-"""Tasks of an executor that is written with pymesos, too.
+"""Runs tasks on a custom executor. The scheduler and the executor both use pymesos.
 
     executors.py MASTER AGENT
 
-The executor speaks to its agent at AGENT.
+The executor connects to its agent at the address AGENT.
 """
 
 import os
@@ -30,7 +30,7 @@ obedient = executor(sys.argv[2])
 
 
 def launch(name):
-    """A task of the executor, on the next offer."""
+    """Launches a task of the executor on the next offer."""
     offer = steps.offer()
     one = task(name, offer)
     one.executor = obedient
@@ -41,7 +41,7 @@ def launch(name):
 
 
 def tell(agent_id, order):
-    """A message to the executor."""
+    """Sends a message to the executor."""
     driver.sendFrameworkMessage(obedient.executor_id, agent_id, encode_data(order))
 
 

@@ -1,4 +1,4 @@
-"""A framework that finds its master in ZooKeeper, and the next one when that dies.
+"""A framework that finds the leading master in ZooKeeper, and finds the new leader after a failover.
 
     failover.py zk://HOST:PORT/PATH
 """

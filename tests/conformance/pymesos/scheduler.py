@@ -1,4 +1,4 @@
-"""Command tasks, by way of the scheduler driver of pymesos.
+"""Runs command tasks with the scheduler driver of pymesos.
 
     scheduler.py MASTER [PRINCIPAL SECRET]
 """
@@ -10,7 +10,7 @@ from steps import LONG, Steps, command_task, scalar
 steps = Steps(*sys.argv[1:])
 driver = steps.driver
 steps.start()
-driver.launchTasks(steps.offer().id, [], LONG)  # No task: declines.
+driver.launchTasks(steps.offer().id, [], LONG)  # Launching no tasks declines the offer.
 
 driver.reviveOffers()
 offer = steps.offer()

@@ -32,7 +32,7 @@ ln -s fd/0 /root/dev/stdin
 ln -s fd/1 /root/dev/stdout
 ln -s fd/2 /root/dev/stderr
 mount -t tmpfs run /root/run
-# As systemd mounts them.
+# Mount cgroup2 and bpffs with the same options as systemd.
 mount -t cgroup2 -o nsdelegate,memory_recursiveprot cgroup2 /root/sys/fs/cgroup || die "no cgroup2"
 mount -t bpf -o mode=700 bpf /root/sys/fs/bpf || die "no bpffs"
 release=$(uname -r)

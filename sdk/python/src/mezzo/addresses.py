@@ -1,4 +1,4 @@
-"""Finding a server: one address, several that are tried in turn, or a file that holds either."""
+"""Server addresses: a single address, a list that is tried in order, or a file that contains either."""
 
 import re
 from pathlib import Path
@@ -52,7 +52,7 @@ def of_location(location: str) -> Optional[Address]:
 
 
 class Detector:
-    """`host:port`, `host:port,host:port,...`, or `file:///path` of a file that holds one of these."""
+    """Finds servers from `host:port`, a comma-separated list, or a `file:///path` with either."""
 
     def __init__(self, text: str, default_port: int = MASTER_PORT):
         self._default_port = default_port
