@@ -5,6 +5,8 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRESERVED_ROLE};
 
+use crate::Probe;
+
 /// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
 /// authentication, a framework can claim a principal of any length.
 const PRINCIPAL_BYTES_MAX: usize = 256;
@@ -89,6 +91,14 @@ impl ContainerSpec {
         let variables = variables.map(|all| all.variables.as_slice()).unwrap_or_default();
         variables.iter().any(|variable| variable.secret.is_some())
             || self.container().is_some_and(|container| !container.volumes.is_empty())
+    }
+
+    /// Returns whether the task's health check or general check runs a command in the container.
+    pub fn has_command_check(&self) -> bool {
+        let Some(task) = self.task() else { return false };
+        let health = task.health_check.as_ref().and_then(Probe::of_health);
+        let general = task.check.as_ref().and_then(Probe::of_check);
+        [health, general].iter().any(|probe| matches!(probe, Some(Probe::Command(_))))
     }
 
     pub fn uris(&self) -> &[v1::command_info::Uri] {

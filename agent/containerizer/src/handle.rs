@@ -207,8 +207,8 @@ impl Containerizer {
         }
     }
 
-    /// Releases the GPUs of a destroyed container, deletes its exit status file, and removes it from the launcher's
-    /// list. Call it after the agent has deleted the container's checkpoint record.
+    /// Releases the GPUs of a destroyed container, deletes its files in the runtime directory, and removes it from the
+    /// launcher's list. Call it after the agent has deleted the container's checkpoint record.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
@@ -218,14 +218,15 @@ impl Containerizer {
                 return; // No container can have this invalid id.
             }
             mezzo_fault_points::hit!("agent.forget.exit_file");
-            let path = shared.exit_path(&id);
-            if let Err(e) = fs::remove_file(&path)
-                && e.kind() != io::ErrorKind::NotFound
-            {
-                tracing::warn!(
-                    path = %path.display(), error = %e,
-                    "could not remove the exit status file of a container"
-                );
+            for path in [shared.context_path(&id), shared.exit_path(&id)] {
+                if let Err(e) = fs::remove_file(&path)
+                    && e.kind() != io::ErrorKind::NotFound
+                {
+                    tracing::warn!(
+                        path = %path.display(), error = %e,
+                        "could not remove a runtime file of a container"
+                    );
+                }
             }
             mezzo_fault_points::hit!("agent.forget.launcher");
             if let Some(client) = shared.link.existing()

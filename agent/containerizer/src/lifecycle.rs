@@ -190,7 +190,7 @@ impl ContainerTask {
             cgroup: self.container().map(|container| container.cgroup.clone()),
             sandbox: self.sandbox.clone(),
             has_image: self.container().is_some_and(|container| container.has_image()),
-            isolators: self.shared.isolators.clone(),
+            context_file: self.shared.context_path(&self.id),
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
         self.checks.spawn(async move {

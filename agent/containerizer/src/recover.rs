@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
 use mezzo_agent_accounting::Grant;
@@ -111,7 +111,8 @@ fn find_all(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, 
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
     let found = found.collect::<Result<_, _>>()?;
-    remove_stale_exit_files(shared, &ids);
+    remove_stale_files(&shared.exit_dir(), &ids);
+    remove_stale_files(&shared.context_dir(), &ids);
     Ok(found)
 }
 
@@ -241,15 +242,14 @@ fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) 
     }
 }
 
-/// Removes the exit status files of all containers that are not in `known`.
-fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
-    let dir = shared.exit_dir();
-    let entries = match fs::read_dir(&dir) {
+/// Removes from `dir` the files of all containers that are not in `known`.
+fn remove_stale_files(dir: &Path, known: &BTreeSet<&str>) {
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(e) => {
             tracing::warn!(
                 path = %dir.display(), error = %e,
-                "could not list the exit status files of old containers"
+                "could not list the runtime files of old containers"
             );
             return;
         }
@@ -264,7 +264,7 @@ fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
         {
             tracing::warn!(
                 path = %entry.path().display(), error = %e,
-                "could not remove the exit status file of an old container"
+                "could not remove a runtime file of an old container"
             );
         }
     }

@@ -31,6 +31,10 @@ use crate::{ContainerizerConfig, DeviceGuard, StartError};
 /// status.
 const EXITS: &str = "exits";
 
+/// Subdirectory of the runtime directory with one file per container that has a command check. The file holds the user
+/// and the restrictions for the check.
+const CONTEXTS: &str = "contexts";
+
 /// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
 /// cgroups under one lock.
 const DESTROYS_AT_ONCE: usize = 4;
@@ -86,7 +90,8 @@ impl Shared {
         let cgroups = Cgroups::open(&facts, &config.cgroups_root, &isolators.controllers())
             .map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
-        for dir in [&config.work_dir, &exits] {
+        let contexts = config.runtime_dir.join(CONTEXTS);
+        for dir in [&config.work_dir, &exits, &contexts] {
             fs::create_dir_all(dir)
                 .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
         }
@@ -169,5 +174,13 @@ impl Shared {
 
     pub(crate) fn exit_path(&self, container: &ContainerId) -> PathBuf {
         self.exit_dir().join(container.as_str())
+    }
+
+    pub(crate) fn context_dir(&self) -> PathBuf {
+        self.config.runtime_dir.join(CONTEXTS)
+    }
+
+    pub(crate) fn context_path(&self, container: &ContainerId) -> PathBuf {
+        self.context_dir().join(container.as_str())
     }
 }

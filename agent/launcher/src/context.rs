@@ -2,14 +2,17 @@
 //!
 //! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it
 //! from the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
-//! container's processes, because a task may change them. It cannot be kept in a file, because it may contain secrets.
+//! container's processes, because a task may change them. The agent keeps a copy in a file, but without the
+//! environment, which may contain secrets.
 
-use mezzo_agent_container::ResourceLimit;
+use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 use prost::bytes::Bytes;
 
 use crate::launch::Plan;
 use crate::wire::EnterCall;
 
+/// The settings that a container's command was launched with. Later versions read this message from files and during
+/// upgrades, so never change or reuse a protobuf tag.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
     /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
@@ -28,7 +31,7 @@ pub struct CommandContext {
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
     /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may clear it to save memory.
-    /// If it is empty, a command that enters the container inherits the environment of the container's first process.
+    /// A command that runs with the launcher's copy then inherits the environment of the container's first process.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]
@@ -45,26 +48,31 @@ pub struct CommandContext {
 }
 
 impl CommandContext {
-    pub fn of(plan: &Plan) -> CommandContext {
+    pub(crate) fn of(plan: &Plan) -> CommandContext {
         let variables = plan.environment.iter().map(|variable| variable.as_bytes_with_nul());
-        let rootfs = plan.spec.rootfs.as_ref();
+        let environment = variables.collect::<Vec<_>>().concat();
+        CommandContext { environment, ..CommandContext::without_environment(&plan.spec) }
+    }
+
+    pub(crate) fn without_environment(spec: &ProcessSpec) -> CommandContext {
+        let rootfs = spec.rootfs.as_ref();
         CommandContext {
-            uid: plan.spec.uid,
-            gid: plan.spec.gid,
-            groups: plan.spec.groups.clone(),
-            capabilities: plan.spec.capabilities(),
-            system_calls: plan.spec.system_calls.clone().into(),
-            environment: variables.collect::<Vec<_>>().concat(),
-            no_new_privileges: plan.spec.no_new_privileges(),
-            user_namespace: plan.spec.user_namespace,
+            uid: spec.uid,
+            gid: spec.gid,
+            groups: spec.groups.clone(),
+            capabilities: spec.capabilities(),
+            system_calls: spec.system_calls.clone().into(),
+            environment: Vec::new(),
+            no_new_privileges: spec.no_new_privileges(),
+            user_namespace: spec.user_namespace,
             working_directory: rootfs.map(|of| of.working_directory.clone()).unwrap_or_default(),
-            rlimits: plan.spec.rlimits.clone(),
-            ambient_capabilities: plan.spec.ambient_capabilities,
+            rlimits: spec.rlimits.clone(),
+            ambient_capabilities: spec.ambient_capabilities,
         }
     }
 
     /// Returns the approximate memory use in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.environment.len()
             + self.system_calls.len()
             + size_of_val(self.groups.as_slice())
@@ -73,7 +81,7 @@ impl CommandContext {
 
     /// Copies the container's user, restrictions and environment into a request to run a command in that container. The
     /// request's own environment variables take precedence.
-    pub fn apply(&self, call: &mut EnterCall) {
+    pub(crate) fn apply(&self, call: &mut EnterCall) {
         call.uid = self.uid;
         call.gid = self.gid;
         call.groups.clone_from(&self.groups);

@@ -9,9 +9,10 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-use mezzo_agent_container::{ResourceLimit, id_in_container};
+use mezzo_agent_container::ResourceLimit;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
+use crate::context::CommandContext;
 use crate::credentials::Credentials;
 use crate::failure::{Failure, Report, parse_report};
 use crate::features::Features;
@@ -51,19 +52,8 @@ pub enum RunAs {
     /// The variables in [`Enter`] take precedence. The request is refused with `Unknown` if the launcher has not stored
     /// those settings, for example because an earlier launcher started the container.
     Container(String),
-    /// Runs the command with these user and group ids, as the host sees them. If `uid` lies in the range of host ids
-    /// that is reserved for containers with a user namespace, the command also enters the container's user namespace.
-    User {
-        uid: u32,
-        gid: u32,
-        groups: Vec<u32>,
-        /// Capability bounding set: bit N for capability N.
-        capabilities: u64,
-        /// See the same field of [`Confinement`](mezzo_agent_container::Confinement).
-        no_new_privileges: bool,
-        /// See the same field of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
-        system_calls: Vec<u8>,
-    },
+    /// Runs the command with this user and these restrictions.
+    Context(CommandContext),
 }
 
 /// Creates a socket pair: the caller's non-blocking end, and the end for [`Enter::report`].
@@ -114,20 +104,14 @@ impl Enter<'_> {
         };
         match &self.run_as {
             RunAs::Container(container) => call.container.clone_from(container),
-            RunAs::User { uid, gid, groups, capabilities, no_new_privileges, system_calls } => {
-                (call.uid, call.gid) = (*uid, *gid);
-                call.user_namespace = id_in_container(*uid).is_some();
-                call.groups.clone_from(groups);
-                call.capabilities = Some(*capabilities);
-                call.no_new_privileges = *no_new_privileges;
-                call.system_calls.clone_from(system_calls);
-            }
+            RunAs::Context(context) => context.apply(&mut call),
         }
         let features = Features::of([
             (Features::CONTEXT, !call.container.is_empty()),
             (Features::SYSTEM_CALLS, !call.system_calls.is_empty()),
             (Features::NO_NEW_PRIVILEGES, call.no_new_privileges),
-            (Features::IMAGES, call.user_namespace),
+            (Features::IMAGES, call.user_namespace || !call.working_directory.is_empty()),
+            (Features::LIMITS, !call.rlimits.is_empty() || call.ambient_capabilities != 0),
         ]);
         call.features = features.0;
         Call::Enter(call)

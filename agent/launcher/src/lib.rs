@@ -16,6 +16,7 @@
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`Enter`], [`CheckReport`]: runs the command of a check in a container;
+//! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the launcher was killed;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
 //! - [`LastOutput`]: the last output of a killed container;
@@ -37,6 +38,7 @@ mod confinement;
 mod connection;
 mod container;
 mod context;
+mod context_file;
 mod credentials;
 mod daemon;
 mod devices;
@@ -68,6 +70,8 @@ mod zygote;
 
 pub use client::{ClientError, Identity, LauncherClient};
 pub use container::{Container, ContainerState, Event};
+pub use context::CommandContext;
+pub use context_file::{read_context_file, write_context_file};
 pub use daemon::{ResumeConfig, ServeError, ServerConfig, resume, serve};
 pub use enter::{CheckReport, Enter, RunAs, check_socket};
 pub use exit_file::{create_exit_file, read_exit_file};

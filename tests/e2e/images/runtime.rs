@@ -160,11 +160,39 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     fixture.cluster.kill_agent().expect("the agent should be killed");
     assert!(fixture.cluster.kill_launcher().expect("the launcher should be killed"));
     fixture.cluster.start_agent().expect("the agent should start");
-    // The restarted `mezzo-launcher` does not know the task's working directory, so it runs the check in the sandbox
-    // instead.
-    let expected = read("stdout").replace("/not/yet", "/mnt/mesos/sandbox");
-    probe.until_seen("a check through the new launcher", || read("check") == expected).await;
+    std::fs::remove_file(sandbox.join("check")).expect("the old result should be removed");
+    probe.until_seen("a check through the new launcher", || !read("check").is_empty()).await;
+    assert_eq!(read("check"), read("stdout"));
     assert!(!probe.has("app", TaskState::TaskFailed));
+}
+
+/// The task may not change its user, so it tries to make its check run as another user, with the default capabilities
+/// and with another environment.
+#[tokio::test]
+async fn task_cannot_choose_user_or_environment_of_its_health_check() {
+    let mut fixture = Fixture::start(&[]);
+    let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
+    let mut probe = Probe::connect(&fixture.cluster).await;
+    let script = "echo $(id -u) $(id -G) $FROM $(grep CapBnd /proc/self/status)";
+    let check = HealthCheck::shell(format!("cd $MESOS_SANDBOX; {script} >new && mv new check"));
+    let check = check.delay(Duration::ZERO).interval(Duration::from_millis(100));
+    let image = Image::named(app).option("user", "0");
+    let image = image.option("cap-drop", "SETUID").option("cap-add", "SYS_PTRACE");
+    let attack = "chown 1000:1000 $MESOS_SANDBOX && ! (true 3<>/proc/1/mem)";
+    let line = format!("if {attack}; then {script}; else echo unexpected; fi; sleep 1000");
+    probe.launch(task("app").image(image).shell(line).health_check(check));
+    probe.until_running("app").await;
+    let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
+    let read = |name| std::fs::read_to_string(sandbox.join(name)).unwrap_or_default();
+    probe.until_seen("a check", || !read("check").is_empty() && !read("stdout").is_empty()).await;
+    assert!(read("stdout").starts_with("0 "), "{}{}", read("stdout"), read("stderr"));
+
+    fixture.cluster.kill_agent().expect("the agent should be killed");
+    assert!(fixture.cluster.kill_launcher().expect("the launcher should be killed"));
+    fixture.cluster.start_agent().expect("the agent should start");
+    std::fs::remove_file(sandbox.join("check")).expect("the old result should be removed");
+    probe.until_seen("a check through the new launcher", || !read("check").is_empty()).await;
+    assert_eq!(read("check"), read("stdout"));
 }
 
 /// With this many layers, the overlay's mount options exceed one memory page. Other tools truncated them

@@ -1,58 +1,37 @@
-//! Reconstructs the user and environment with which to run a check command. This is needed if the launcher has
-//! restarted since it started the container, and so no longer knows them.
+//! Restores the user, restrictions and environment with which to run a check command. This is needed if the launcher
+//! has restarted since it started the container, or had no memory to keep them.
 //!
-//! User, groups, capabilities and seccomp filter must not be read from the container's processes, because a task can
-//! change them. Instead the check runs as the sandbox's owner, which only root can change. The environment is read from
-//! the container's first process. That is safe, because no variable gives the check more privileges than the task has.
+//! The user and the restrictions come from the file that the agent wrote at the launch. They must not be derived from
+//! the container's processes or its sandbox, because a task can change both.
+//!
+//! The environment may contain secrets, so it is not in the file. It is read from `mezzo-init`, the container's first
+//! process. Changing that process's memory needs `CAP_SYS_PTRACE` in the host's user namespace: `mezzo-init` is not
+//! dumpable, and root of a container's user namespace cannot read its executable, so the kernel assigns the memory to
+//! the host's user namespace (`would_dump` in `fs/exec.c`). A task that has this capability gains nothing by a change,
+//! because only programs with the task's own user and restrictions get the variables.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
-use mezzo_agent_launcher::RunAs;
+use mezzo_agent_launcher::{RunAs, read_context_file};
 use mezzo_agent_sys::PidFd;
 
 use super::{Target, process};
-use crate::User;
-use crate::isolators::Demand;
 
 /// Maximum number of bytes that are read from a process's environment.
 const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
-/// Returns the credentials for a command in the container, with the default capabilities and seccomp filter of tasks.
+/// Returns the user and the restrictions that the container was launched with.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
-    let (uid, gid, groups) = if target.has_image {
-        // The users of an image are not in the host's user database, so use the numeric ids of the sandbox's owner.
-        // That is safe: only the container's root can change the owner, and only to another user of the container.
-        let sandbox = fs::symlink_metadata(&target.sandbox)?;
-        (sandbox.uid(), sandbox.gid(), Vec::new())
-    } else {
-        let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
-        (uid, gid, groups)
-    };
-    let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?.process;
-    Ok(RunAs::User {
-        uid,
-        gid,
-        groups,
-        capabilities: usual.capabilities(),
-        no_new_privileges: usual.no_new_privileges() && uid != 0,
-        system_calls: usual.system_calls,
-    })
-}
-
-fn owner(sandbox: &Path) -> io::Result<User> {
-    let uid = fs::symlink_metadata(sandbox)?.uid();
-    let user = nix::unistd::User::from_uid(uid.into())?;
-    let user = user.ok_or_else(|| {
+    read_context_file(&target.context_file).map(RunAs::Context).map_err(|error| {
         io::Error::other(format!(
-            "user id {uid}, the owner of the task's sandbox, is not in the host's user database"
+            "could not read the task's user and restrictions from {}: {error}; launch the task \
+             again to resume its command checks",
+            target.context_file.display()
         ))
-    })?;
-    User::find(&user.name).map_err(io::Error::other)
+    })
 }
 
 /// Returns the environment of the container's first process as `NAME=value`.
@@ -66,18 +45,4 @@ pub(super) fn environment(target: &Target, pidfd: &PidFd) -> io::Result<Vec<OsSt
     // The launcher rejects entries that are not `NAME=value`.
     let valid = entries.filter(|entry| entry.iter().skip(1).any(|&byte| byte == b'='));
     Ok(valid.map(|entry| OsString::from_vec(entry.to_vec())).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn takes_user_from_sandbox_owner() {
-        let sandbox = tempfile::tempdir().expect("directory");
-        assert_eq!(owner(sandbox.path()).expect("root").uid, 0);
-        std::os::unix::fs::chown(sandbox.path(), Some(65_534), None).expect("root can");
-        assert_eq!(owner(sandbox.path()).expect("nobody").name, "nobody");
-        owner(Path::new("/no/such/sandbox")).expect_err("missing");
-    }
 }

@@ -11,7 +11,7 @@
 //!
 //! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
-//! - `context`: reconstructs the user and environment for a check command after the launcher has restarted;
+//! - `context`: restores the user and environment for a check command if the launcher does not have them;
 //! - `command`, `network`, `http`, `tls`: the probes.
 
 mod command;
@@ -38,7 +38,6 @@ use tokio::sync::Semaphore;
 
 use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
-use crate::isolators::Isolators;
 
 /// Maximum number of check commands that one framework may run at the same time. Each command needs a process in the
 /// task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards their timeout.
@@ -75,7 +74,8 @@ pub(crate) struct Target {
     /// Path of the sandbox on the host.
     pub(crate) sandbox: PathBuf,
     pub(crate) has_image: bool,
-    pub(crate) isolators: Isolators,
+    /// Path of the file with the user and the restrictions that the container was launched with.
+    pub(crate) context_file: PathBuf,
 }
 
 impl Checks {

@@ -15,7 +15,6 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::{Checks, Target};
-use crate::isolators::{IsolationOptions, Isolators};
 
 /// A self-signed certificate that matches no host.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
@@ -60,7 +59,7 @@ impl Task {
             cgroup: None,
             sandbox: "/".into(),
             has_image: false,
-            isolators: Isolators::parse("", &IsolationOptions::default()).expect("none"),
+            context_file: "/no/such/file".into(),
         }
     }
 }

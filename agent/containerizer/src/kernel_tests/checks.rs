@@ -18,6 +18,17 @@ fn check(line: &str, timeout: Option<Duration>) -> Check {
     Check { framework: "f".into(), kind: CheckKind::Health, probe, timeout }
 }
 
+/// Declares a command check, so that the agent stores the task's context at the launch.
+pub(super) fn with_command_check(spec: ContainerSpec) -> ContainerSpec {
+    with_task(spec, |task| {
+        task.health_check = Some(v1::HealthCheck {
+            r#type: Some(v1::health_check::Type::Command as i32),
+            command: Some(v1::CommandInfo::default()),
+            ..Default::default()
+        });
+    })
+}
+
 impl Fixture {
     async fn checked(&mut self, id: &str) -> CheckOutcome {
         match self.event().await {
@@ -148,7 +159,7 @@ async fn check_ignores_path_that_the_task_planted() {
     fs::set_permissions(f.home.path(), open).expect("mode");
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
     task.user = "nobody".to_owned();
-    f.containers.launch(task);
+    f.containers.launch(with_command_check(task));
     f.started().await;
     f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
@@ -168,11 +179,45 @@ async fn checks_go_on_after_the_launcher_was_killed() {
     let mut f = Fixture::new().await;
     let mut task = spec("c1", "exec sleep 1000");
     task.user = "nobody".to_owned();
-    f.containers.launch(task);
+    f.containers.launch(with_command_check(task));
     f.started().await;
     f.kill_launcher().await;
     let line = "test \"$(whoami) $MESOS_TASK_ID $B\" = 'nobody c1 of the check'";
     assert_eq!(f.check("c1", line).await, CheckOutcome::Exited(0));
+    f.containers.destroy(&"c1".into());
+    f.exited().await;
+    f.destroyed("c1").await;
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_ignores_sandbox_owner_that_the_task_chose() {
+    let mut f = Fixture::new().await;
+    let task = spec("c1", "chown nobody . && touch tried; exec sleep 1000");
+    f.containers.launch(with_command_check(task));
+    f.started().await;
+    f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+    f.kill_launcher().await;
+    assert_eq!(f.check("c1", "test $(whoami) = root").await, CheckOutcome::Exited(0));
+    f.containers.destroy(&"c1".into());
+    f.exited().await;
+    f.destroyed("c1").await;
+    let file = f.home.path().join("run/contexts/c1");
+    f.until("the context file is removed", |_| !file.exists()).await;
+    f.finish().await;
+}
+
+/// A task that an older agent launched has no context file.
+#[tokio::test(flavor = "multi_thread")]
+async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
+    let mut f = Fixture::new().await;
+    f.containers.launch(spec("c1", "exec sleep 1000"));
+    f.started().await;
+    assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
+    f.kill_launcher().await;
+    let outcome = f.check("c1", "true").await;
+    let is_explained = |why: &str| why.contains("could not read the task's user");
+    assert!(matches!(&outcome, CheckOutcome::Unavailable(why) if is_explained(why)), "{outcome:?}");
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;

@@ -140,7 +140,7 @@ async fn set_uid_program_runs_as_the_task() {
         let id = format!("{} -u", program.display());
         let mut task = spec("c1", &format!("{id}; touch said; exec sleep 1000"));
         task.user = "nobody".to_owned();
-        f.containers.launch(task);
+        f.containers.launch(super::checks::with_command_check(task));
         f.started().await;
         f.until("it has tried", |f| f.sandbox("c1").join("said").exists()).await;
         assert_eq!(f.output("c1", "stdout").trim(), uid);

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_principal};
-use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
+use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file, write_context_file};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -52,7 +52,8 @@ pub(super) async fn start(
     Ok(Arc::downgrade(&client))
 }
 
-/// Applies all limits that need no process. Creates the container's cgroup first if `cgroup` is `None`.
+/// Applies all limits that need no process. Creates the container's cgroup first if `cgroup` is `None`. Stores the
+/// final user and restrictions if the task has a command check.
 pub(super) async fn isolate(
     shared: &Shared,
     spec: &ContainerSpec,
@@ -92,6 +93,16 @@ pub(super) async fn isolate(
         visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
     }
     mezzo_fault_points::hit!("agent.launch.admitted");
+    if spec.has_command_check() {
+        let path = shared.context_path(&spec.container_id);
+        write_context_file(&path, &plan.process).map_err(|error| LaunchError {
+            stage: LaunchStage::Isolate,
+            message: format!(
+                "could not store the settings for the task's command checks in {}: {error}",
+                path.display()
+            ),
+        })?;
+    }
     Ok(Isolated { container, plan, sandbox })
 }
 

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 
 use mezzo_agent_launcher::{
-    CheckReport, ClientError, Enter, RefusalCode, RunAs, Step, check_socket,
+    CheckReport, ClientError, CommandContext, Enter, RefusalCode, RunAs, Step, check_socket,
 };
 use mezzo_agent_sys::PidFd;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -86,14 +86,13 @@ impl Entered {
 
 fn nobody(capabilities: u64) -> RunAs {
     let groups = vec![65_533, 100];
-    RunAs::User {
+    RunAs::Context(CommandContext {
         uid: 65_534,
         gid: 65_533,
         groups,
         capabilities,
-        no_new_privileges: false,
-        system_calls: Vec::new(),
-    }
+        ..CommandContext::default()
+    })
 }
 
 pub fn output(fixture: &Fixture) -> String {
@@ -163,14 +162,8 @@ fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let beside = Entered::with(&fixture, pid, |enter| {
-        enter.run_as = RunAs::User {
-            uid: 0,
-            gid: 0,
-            groups: Vec::new(),
-            capabilities: 1 << 5,
-            no_new_privileges: false,
-            system_calls: Vec::new(),
-        };
+        let root = CommandContext { uid: 0, capabilities: 1 << 5, ..CommandContext::default() };
+        enter.run_as = RunAs::Context(root);
         enter.arguments.push("grep CapEff /proc/self/status >&2".into());
     });
     assert_eq!(beside.expect("entered").expect_ended(), 0);
