@@ -336,7 +336,7 @@ impl<L: Log> Leader<L> {
             Message::Confirm(answer) => return self.confirmations.ask(answer),
         };
         mezzo_fault_points::hit!("master.input.taken");
-        if let Some(acls) = self.lists.news() {
+        if let Some(acls) = self.lists.take_changed() {
             self.core.handle(self.clock.now(), Input::Acls(acls));
             self.view.cut_off_listeners();
         }

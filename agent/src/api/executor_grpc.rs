@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use http::header::AUTHORIZATION;
-use mezzo_access::{Authenticated, ExecutorClaims};
+use mezzo_access::{ConnectionPrincipal, ExecutorClaims};
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
 use mezzo_http_server::{Messages, Received, send_messages};
 use mezzo_proto::grpc::decode;
@@ -70,7 +70,7 @@ impl Api {
         })?;
         let admitted = executor::admit(claims.as_ref(), &call);
         let container = admitted.map_err(|refusal| Status::permission_denied(refusal.message))?;
-        Authenticated::record(&extensions, &call.framework_id.value);
+        ConnectionPrincipal::record(&extensions, &call.framework_id.value);
         let subscribed = self.context.executors.subscribe(call, container).await;
         let subscription = subscribed
             .map_err(|error| Status::unavailable(error.to_string()))?

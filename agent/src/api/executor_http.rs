@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{StatusCode, header};
-use mezzo_access::{Authenticated, discard};
+use mezzo_access::{ConnectionPrincipal, discard};
 use mezzo_agent_core::{ExecutorRefusal, validate_call};
 use mezzo_proto::recordio;
 use mezzo_proto::v1::executor::{Call, call};
@@ -39,7 +39,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     validate_call(&call)
         .map_err(|error| Refusal::bad(format!("Failed to validate Executor::Call: {error}")))?;
     let container = executor::admit(claims.as_ref(), &call)?;
-    Authenticated::record(&parts.extensions, &call.framework_id.value);
+    ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
         let accepted = Encoding::accepted(&parts.headers)?;
         let subscription =

@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_containerizer::sandbox::beneath::{Refused, is_beneath};
 use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
@@ -240,7 +240,7 @@ fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
     let Err(denied) = caller.check_all(Action::AccessSandboxes) else {
         return FileError::NoTask { task: task.clone() };
     };
-    Audited::new(caller, format!("READ sandbox of '{task}'")).ended(&Err::<(), _>(&denied));
+    AuditGuard::new(caller, format!("READ sandbox of '{task}'")).ended(&Err::<(), _>(&denied));
     denied.into()
 }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use http::StatusCode;
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_containerizer::{chain, describe_pull};
 use mezzo_agent_images::{ImageSummary, Images, Progress, PullRequest, Reference, RemoveError};
 use mezzo_authorization::Action;
@@ -37,7 +37,7 @@ pub(super) fn pull(
     caller: &Caller,
     name: &str,
 ) -> Result<mpsc::Receiver<Result<PullImageProgress, Refusal>>, Refusal> {
-    let audited = Audited::new(caller, format!("PULL_IMAGE {name}"));
+    let audited = AuditGuard::new(caller, format!("PULL_IMAGE {name}"));
     let reference = match permitted(caller, name) {
         Ok(reference) => reference,
         Err(refusal) => return audit(audited, Err(refusal)),
@@ -77,7 +77,7 @@ pub(super) fn pull(
 }
 
 pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), Refusal> {
-    let audited = Audited::new(caller, format!("REMOVE_IMAGE {name}"));
+    let audited = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
     let reference = permitted(caller, name);
     let remove = move |images: &Images| {
         images.remove(&reference?).map_err(|error| match error {
@@ -95,7 +95,7 @@ pub(super) async fn prune(
     caller: &Caller,
     excluded: Vec<String>,
 ) -> Result<PruneImagesResponse, Refusal> {
-    let audited = Audited::new(caller, "PRUNE_IMAGES".to_owned());
+    let audited = AuditGuard::new(caller, "PRUNE_IMAGES".to_owned());
     let permission = caller.check(Action::PruneImages, None);
     let prune = move |images: &Images| {
         permission?;
@@ -128,7 +128,7 @@ async fn blocking<T: Send + 'static>(
     task::spawn_blocking(move || work(&images)).await.map_err(internal)?
 }
 
-fn audit<T>(audited: Audited, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+fn audit<T>(audited: AuditGuard, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
     audited.ended(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
     outcome
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
 use mezzo_http_server::answer_body;
 use mezzo_proto::json;
@@ -219,7 +219,7 @@ pub(super) fn logging_level() -> u32 {
 
 /// Handles SET_LOGGING_LEVEL, which sets the level temporarily.
 pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), Refusal> {
-    let audited = Audited::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
+    let audited = AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
     let outcome = match caller.check(Action::SetLogLevel, None) {
         Ok(()) => set_level(order),
         Err(denied) => Err(denied.into()),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_access::{
     Acceptor, AclsFlag, Authenticator, ExecutorTokens, HEALTH_CHECK, Identity, IdentityFlags,
-    Known, OwnAgentKey, Plaintext, Realm, SecretFileError, acls_flag,
+    OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 
 use crate::api::{endpoint, under};
@@ -140,7 +140,7 @@ impl AccessFlags {
             true => Some(ExecutorTokens::new(&self.key(work_dir)?)),
             false => None,
         };
-        let known = Known::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
+        let known = Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
         let agent_key = known.agent_key.clone();
         let readonly = self.authenticate_http_readonly.unwrap_or(default);
         let readwrite = self.authenticate_http_readwrite.unwrap_or(default);

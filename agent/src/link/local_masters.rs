@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mezzo_access::{Owner, SocketAddresses, TrustedUsers};
+use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers};
 use mezzo_agent_containerizer::accounts::Accounts;
 use mezzo_replicated_log_election::{Address, Detector};
 use nix::unistd::{Uid, User};
@@ -123,10 +123,10 @@ impl LocalMasters {
     async fn check(&self, stream: &TcpStream) -> Result<(), DialError> {
         let peer = stream.peer_addr().map_err(DialError::of)?;
         match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await.map_err(DialError::of)? {
-            Owner::Remote => Ok(()),
-            Owner::User(user) if self.trusted.contains(user) => Ok(()),
-            Owner::User(user) => Err(DialError::Untrusted { peer, user: name_of(user) }),
-            Owner::Nobody => Err(DialError::NoOwner { peer }),
+            SocketOwner::Remote => Ok(()),
+            SocketOwner::User(user) if self.trusted.contains(user) => Ok(()),
+            SocketOwner::User(user) => Err(DialError::Untrusted { peer, user: name_of(user) }),
+            SocketOwner::Nobody => Err(DialError::NoOwner { peer }),
         }
     }
 

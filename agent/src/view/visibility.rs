@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::{Action, Denied};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
@@ -59,7 +59,7 @@ impl View {
         };
         checked.inspect_err(|denied| {
             let order = format!("READ sandbox of '{executor}' of framework {framework}");
-            Audited::new(caller, order).ended(&Err::<(), _>(denied));
+            AuditGuard::new(caller, order).ended(&Err::<(), _>(denied));
         })
     }
 }

@@ -42,7 +42,7 @@ pub enum Plaintext {
 
 /// The identity that a client's certificate proves. The default stands for a client without a certificate.
 #[derive(Debug, Clone, Default)]
-pub struct Certified {
+pub struct CertificateIdentity {
     /// The certificate's common name.
     pub principal: Option<Principal>,
     pub master: Option<MasterCertificate>,
@@ -53,7 +53,7 @@ pub struct Certified {
 pub struct MasterCertificate;
 
 /// A plaintext or TLS connection.
-pub type Accepted<S> = Either<S, Box<TlsStream<S>>>;
+pub type AcceptedStream<S> = Either<S, Box<TlsStream<S>>>;
 
 impl Acceptor {
     /// Returns `None` if this process has no certificate, and therefore does not serve TLS.
@@ -79,7 +79,7 @@ impl Acceptor {
         &self,
         stream: TcpStream,
         wrap: impl FnOnce(TcpStream) -> S,
-    ) -> io::Result<(Accepted<S>, Certified)> {
+    ) -> io::Result<(AcceptedStream<S>, CertificateIdentity)> {
         let mut first = [HANDSHAKE];
         if stream.peek(&mut first).await? == 1 && first != [HANDSHAKE] {
             let is_allowed = match self.plaintext {
@@ -88,7 +88,7 @@ impl Acceptor {
                 Plaintext::Everybody => true,
             };
             if is_allowed {
-                return Ok((Either::Left(wrap(stream)), Certified::default()));
+                return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));
             }
             // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(PLAIN);
@@ -100,7 +100,8 @@ impl Acceptor {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let principal = shown.and_then(common_name);
         let is_master = shown.is_some_and(|shown| self.tls.has_master_name(shown));
-        let certified = Certified { principal, master: is_master.then_some(MasterCertificate) };
+        let certified =
+            CertificateIdentity { principal, master: is_master.then_some(MasterCertificate) };
         Ok((Either::Right(Box::new(stream)), certified))
     }
 }

@@ -35,7 +35,7 @@ impl CurrentAcls {
     }
 
     /// Returns the ACLs if they changed since the last call.
-    pub fn news(&mut self) -> Option<Arc<Acls>> {
+    pub fn take_changed(&mut self) -> Option<Arc<Acls>> {
         // An error means that the sender is gone, so the ACLs cannot change.
         let is_new = self.0.has_changed().unwrap_or(false);
         is_new.then(|| Arc::clone(&self.0.borrow_and_update()))

@@ -17,13 +17,13 @@ pub(crate) fn truncated(text: &str) -> &str {
 /// the outcome is unknown.
 #[derive(Debug)]
 #[must_use = "dropping this logs the request with an unknown outcome"]
-pub struct Audited {
+pub struct AuditGuard {
     principal: String,
     order: String,
     is_noted: bool,
 }
 
-impl Audited {
+impl AuditGuard {
     /// Starts auditing a request. `order` is its description for the log, and is truncated if too long.
     pub fn new(caller: &Caller, order: String) -> Self {
         Self::by(caller.name(), order)
@@ -64,7 +64,7 @@ impl Audited {
     }
 }
 
-impl Drop for Audited {
+impl Drop for AuditGuard {
     fn drop(&mut self) {
         let Self { principal, order, is_noted } = self;
         if !*is_noted {

@@ -19,8 +19,8 @@ use tonic::Status;
 use crate::audit::truncated;
 use crate::credentials::AuthFailure;
 use crate::{
-    Authenticated, Certified, Credential, Credentials, MasterCertificate, OwnAgentKey,
-    SecretFileError, SocketAddresses, TokenKeys,
+    CertificateIdentity, ConnectionPrincipal, Credential, Credentials, MasterCertificate,
+    OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,
 };
 
 /// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
@@ -54,7 +54,7 @@ pub enum Realm {
 /// The credentials and token keys against which a server checks `Authorization` headers. Client certificates are
 /// verified separately, during the TLS handshake.
 #[derive(Debug, Clone, Default)]
-pub struct Known {
+pub struct Verifiers {
     pub credentials: Option<Credentials>,
     /// Keys of trusted token issuers.
     pub keys: Option<TokenKeys>,
@@ -63,7 +63,7 @@ pub struct Known {
     pub agent_key: OwnAgentKey,
 }
 
-impl Known {
+impl Verifiers {
     /// Reads the given files.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ fn is_token(shown: &HeaderValue) -> bool {
 /// Middleware that authenticates requests. Each URL path has a `Realm`, which says what authentication it requires.
 #[derive(Clone)]
 pub struct Authenticator {
-    known: Known,
+    known: Verifiers,
     /// The server's own principal.
     own: Option<Principal>,
     requires_master_certificate: bool,
@@ -127,7 +127,7 @@ impl Authenticator {
     /// verify. `own` is the principal with which this master authenticates to other masters. `realm_of` returns the
     /// authentication requirement of a URL path.
     pub fn new(
-        known: Known,
+        known: Verifiers,
         own: Option<Principal>,
         realm_of: impl Fn(&str) -> Realm + Send + Sync + 'static,
     ) -> Self {
@@ -149,9 +149,9 @@ impl Authenticator {
         &self,
         path: &str,
         headers: &HeaderMap,
-        certified: Certified,
+        certified: CertificateIdentity,
         address: Option<IpAddr>,
-    ) -> Result<Option<Principal>, Refusal> {
+    ) -> Result<Option<Principal>, AuthRejection> {
         let realm = (self.realm_of)(path);
         if realm == Realm::Elsewhere {
             return Ok(certified.principal);
@@ -161,7 +161,7 @@ impl Authenticator {
         // other. Accepting tokens would let a user pose as a master, if the token issuer lets users choose their own
         // name.
         if realm == Realm::Peers && shown.is_some_and(is_token) {
-            return Err(Refusal::NoPeer);
+            return Err(AuthRejection::NoPeer);
         }
         let proof = match shown {
             Some(shown) => self.known.verify(path, shown, address).await,
@@ -171,13 +171,13 @@ impl Authenticator {
             Some(Ok(principal)) => Some(principal),
             // Wrong credentials fail even in a realm that allows anonymous callers: this caller did not intend to be
             // anonymous.
-            Some(Err(AuthFailure::Wrong)) => return Err(Refusal::Unknown(realm)),
-            Some(Err(AuthFailure::QueueFull)) => return Err(Refusal::QueueFull),
+            Some(Err(AuthFailure::Wrong)) => return Err(AuthRejection::Unknown(realm)),
+            Some(Err(AuthFailure::QueueFull)) => return Err(AuthRejection::QueueFull),
             None => certified.principal,
         };
         let lacks_certificate = self.requires_master_certificate && certified.master.is_none();
         match (realm, &principal) {
-            (Realm::Closed(_) | Realm::Peers, None) => Err(Refusal::Unknown(realm)),
+            (Realm::Closed(_) | Realm::Peers, None) => Err(AuthRejection::Unknown(realm)),
             (Realm::Peers, caller) if *caller != self.own || lacks_certificate => {
                 let path = truncated(path);
                 if crate::may_log_refusal(caller.as_ref().map(|caller| &*caller.0), path.len()) {
@@ -188,7 +188,7 @@ impl Authenticator {
                          the masters' principal or certificate"
                     );
                 }
-                Err(Refusal::NoPeer)
+                Err(AuthRejection::NoPeer)
             }
             _ => Ok(principal),
         }
@@ -218,7 +218,7 @@ async fn pass(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let certified = Certified {
+    let certified = CertificateIdentity {
         principal: request.extensions_mut().remove::<Principal>(),
         master: request.extensions_mut().remove::<MasterCertificate>(),
     };
@@ -226,7 +226,7 @@ async fn pass(
     match authenticator.admit(request.uri().path(), request.headers(), certified, address).await {
         Ok(principal) => {
             if let Some(principal) = principal {
-                Authenticated::record(request.extensions(), &principal.0);
+                ConnectionPrincipal::record(request.extensions(), &principal.0);
                 request.extensions_mut().insert(principal);
             }
             next.run(request).await
@@ -261,14 +261,14 @@ pub fn is_grpc(asked: &HeaderMap) -> bool {
 
 /// Reason why a request was rejected.
 #[derive(Debug, PartialEq, Eq)]
-enum Refusal {
+enum AuthRejection {
     Unknown(Realm),
     NoPeer,
     /// The verification queue is full: too many different secrets for the same principal are waiting to be checked.
     QueueFull,
 }
 
-impl Refusal {
+impl AuthRejection {
     fn answer(self, asked: &HeaderMap) -> Response {
         const NO_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
              the same principal and, with TLS, a certificate with the masters' DNS name";
@@ -340,7 +340,7 @@ mod tests {
 
     fn authenticator() -> Authenticator {
         let own = Principal("m".into());
-        let known = Known { credentials: Some(credentials()), ..Known::default() };
+        let known = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
         Authenticator::new(known, Some(own), |path| match path {
             "/open" => Realm::Open,
             "/elsewhere" => Realm::Elsewhere,
@@ -366,8 +366,10 @@ mod tests {
     #[tokio::test]
     async fn agent_with_credentials_accepts_only_listed_principals() {
         let key = AgentKey::new("S0", &[1; 32]).expect("a key");
-        let (open, listed) =
-            (Known::default(), Known { credentials: Some(credentials()), ..Known::default() });
+        let (open, listed) = (
+            Verifiers::default(),
+            Verifiers { credentials: Some(credentials()), ..Verifiers::default() },
+        );
         for (known, principal, is_let_in) in
             [(&open, "a", true), (&open, "b", true), (&listed, "a", true), (&listed, "b", false)]
         {
@@ -436,7 +438,7 @@ mod tests {
             (&password, None, None, false),
         ] {
             let principal = common_name.map(|name| Principal(name.into()));
-            let certified = Certified { principal, master };
+            let certified = CertificateIdentity { principal, master };
             let result = authenticator.admit("/peers", headers, certified, None).await;
             assert_eq!(result.is_ok(), is_admitted, "{common_name:?} {master:?}");
         }
@@ -481,7 +483,7 @@ mod tests {
         );
         let response = ask("/peers", "application/grpc+proto", Some(("a", "x"))).await;
         assert_eq!(response.headers()["grpc-status"], "7");
-        let later = Refusal::QueueFull.answer(&HeaderMap::new());
+        let later = AuthRejection::QueueFull.answer(&HeaderMap::new());
         assert_eq!(
             (later.status().as_u16(), &later.headers()[RETRY_AFTER]),
             (429, &"1".parse().unwrap())

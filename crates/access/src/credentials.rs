@@ -32,13 +32,13 @@ pub struct Credentials {
 }
 
 struct Shared {
-    known: HashMap<String, Known>,
-    checks: Mutex<Checks>,
+    known: HashMap<String, StoredSecret>,
+    checks: Mutex<VerifierPool>,
 }
 
 /// The queue of unverified secrets and the number of threads that check them.
 #[derive(Default)]
-struct Checks {
+struct VerifierPool {
     /// The queued secrets, each with the reply channels of its callers. Dropping a channel rejects that caller with
     /// [`AuthFailure::QueueFull`].
     guesses: VerificationQueue<oneshot::Sender<bool>>,
@@ -60,7 +60,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// The stored form of a secret.
-struct Known {
+struct StoredSecret {
     /// The Argon2 hash, if the file contains the secret in hashed form.
     hash: Option<String>,
     /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash. Set at load time if
@@ -93,7 +93,7 @@ impl Credentials {
             let Credential { principal, secret } = credential;
             let secret = match problem {
                 Some(problem) => return Err(entry(principal, problem)),
-                None => Known::of(secret),
+                None => StoredSecret::of(secret),
             };
             let Some(secret) = secret else {
                 return Err(entry(
@@ -176,13 +176,13 @@ impl Shared {
         }
     }
 
-    fn checks(&self) -> MutexGuard<'_, Checks> {
+    fn checks(&self) -> MutexGuard<'_, VerifierPool> {
         // A panic under this lock cannot leave the state inconsistent.
         self.checks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl StoredSecret {
     /// Returns `None` if the secret is a malformed Argon2 hash.
     fn of(secret: String) -> Option<Self> {
         if !secret.starts_with("$argon2") {

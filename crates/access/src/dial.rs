@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use crate::identity::Secrecy;
+use crate::identity::EncryptionPolicy;
 use crate::local_server;
 
 /// Time to wait for a connection to one of a host's addresses before trying the next address. The last address has no
@@ -24,12 +24,12 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_millis(300);
 /// # Errors
 /// The host has no address, or all addresses failed. The error is from the last address.
 pub async fn dial(server: &str) -> io::Result<TcpStream> {
-    dial_for(server, Secrecy::Needless).await
+    dial_for(server, EncryptionPolicy::Needless).await
 }
 
 /// Like [`dial`], but skips an address if the server there is not trusted to receive the client's credentials
-/// unencrypted. `secrecy` says which servers are refused; see [`Secrecy`].
-pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpStream> {
+/// unencrypted. `secrecy` says which servers are refused; see [`EncryptionPolicy`].
+pub(crate) async fn dial_for(server: &str, secrecy: EncryptionPolicy) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
         // Choose a random first address. Each `RandomState` has a different seed, so its hash serves as a random
@@ -63,12 +63,12 @@ pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpSt
     Err(problem)
 }
 
-async fn check(stream: &TcpStream, secrecy: Secrecy) -> io::Result<()> {
-    if secrecy == Secrecy::Needless {
+async fn check(stream: &TcpStream, secrecy: EncryptionPolicy) -> io::Result<()> {
+    if secrecy == EncryptionPolicy::Needless {
         return Ok(());
     }
     let (own, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
-    if secrecy == Secrecy::Everywhere && own != peer {
+    if secrecy == EncryptionPolicy::Everywhere && own != peer {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             "refusing an unencrypted connection to a master on another machine; give the masters \

@@ -216,7 +216,11 @@ impl Identity {
     /// The server is unreachable or not trusted.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
         let is_silent = self.auth_header.is_empty();
-        connect(endpoint, if is_silent { Secrecy::Needless } else { Secrecy::Local }).await
+        connect(
+            endpoint,
+            if is_silent { EncryptionPolicy::Needless } else { EncryptionPolicy::Local },
+        )
+        .await
     }
 
     /// Wraps a channel so that every call carries the credential or token.
@@ -255,13 +259,14 @@ pub async fn connect_to_peer(
     endpoint: Endpoint,
     trusts_network: bool,
 ) -> Result<Channel, tonic::transport::Error> {
-    let secrecy = if trusts_network { Secrecy::Local } else { Secrecy::Everywhere };
+    let secrecy =
+        if trusts_network { EncryptionPolicy::Local } else { EncryptionPolicy::Everywhere };
     connect(endpoint, secrecy).await
 }
 
 /// The servers to which a client refuses to connect without encryption, because they would receive its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Secrecy {
+pub(crate) enum EncryptionPolicy {
     /// Connect to any server. No check is needed, because the client sends no secrets or the connection is encrypted.
     Needless,
     /// Refuse servers on this machine that an untrusted user runs.
@@ -270,12 +275,15 @@ pub(crate) enum Secrecy {
     Everywhere,
 }
 
-async fn connect(endpoint: Endpoint, secrecy: Secrecy) -> Result<Channel, tonic::transport::Error> {
+async fn connect(
+    endpoint: Endpoint,
+    secrecy: EncryptionPolicy,
+) -> Result<Channel, tonic::transport::Error> {
     let is_encrypted = endpoint.uri().scheme() == Some(&Scheme::HTTPS);
     let dial = move |server: Uri| async move {
         let port = server.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let host = server.host().unwrap_or_default();
-        let secrecy = if is_encrypted { Secrecy::Needless } else { secrecy };
+        let secrecy = if is_encrypted { EncryptionPolicy::Needless } else { secrecy };
         dial_for(&format!("{host}:{port}"), secrecy).await.map(TokioIo::new)
     };
     endpoint.connect_with_connector(service_fn(dial)).await

@@ -19,7 +19,7 @@
 //! | `token_keys` | keys of trusted token issuers |
 //! | `agent_tokens` | tokens that authenticate callers to one agent |
 //! | `executor_tokens` | tokens that authenticate executors to their agent |
-//! | `authenticated` | tracking of authenticated connections |
+//! | `connection_principal` | tracking of authenticated connections |
 //! | `authenticator` | authentication middleware |
 //! | `caller` | the sender of a request and its permissions |
 //! | `flag` | flags whose value is a JSON document |
@@ -39,12 +39,12 @@ mod agent_tokens;
 mod audit;
 mod auth_header;
 #[cfg(feature = "server")]
-mod authenticated;
-#[cfg(feature = "server")]
 mod authenticator;
 #[cfg(feature = "server")]
 mod caller;
 mod client_certificates;
+#[cfg(feature = "server")]
+mod connection_principal;
 mod credential;
 #[cfg(feature = "server")]
 mod credentials;
@@ -69,20 +69,22 @@ mod token_keys;
 mod verification_queue;
 
 #[cfg(feature = "server")]
-pub use acceptor::{Accepted, Acceptor, Certified, MasterCertificate, Plaintext};
+pub use acceptor::{AcceptedStream, Acceptor, CertificateIdentity, MasterCertificate, Plaintext};
 #[cfg(feature = "server")]
 pub use acls::CurrentAcls;
 #[cfg(feature = "server")]
 pub use agent_tokens::{AgentKey, OwnAgentKey};
 #[cfg(feature = "server")]
-pub use audit::Audited;
+pub use audit::AuditGuard;
 pub use auth_header::{AuthChannel, AuthHeader};
 #[cfg(feature = "server")]
-pub use authenticated::Authenticated;
-#[cfg(feature = "server")]
-pub use authenticator::{Authenticator, HEALTH_CHECK, Known, Principal, Realm, discard, is_grpc};
+pub use authenticator::{
+    Authenticator, HEALTH_CHECK, Principal, Realm, Verifiers, discard, is_grpc,
+};
 #[cfg(feature = "server")]
 pub use caller::Caller;
+#[cfg(feature = "server")]
+pub use connection_principal::ConnectionPrincipal;
 pub use credential::Credential;
 #[cfg(feature = "server")]
 pub use credentials::{Credentials, hash_secret};
@@ -104,7 +106,7 @@ pub use protected_directory::{
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
 pub use secret_file::{SecretFileError, warn_unless_private};
-pub use socket_owner::{Owner, SocketAddresses, TrustedUsers};
+pub use socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 pub use tls::TlsError;
 #[cfg(feature = "server")]
 pub use token_keys::TokenKeys;

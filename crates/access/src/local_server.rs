@@ -13,7 +13,7 @@ use std::time::Duration;
 use nix::unistd::{Uid, User};
 use tokio::net::TcpStream;
 
-use crate::socket_owner::{Owner, SocketAddresses, TrustedUsers};
+use crate::socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 
 /// Environment variable that names the Unix user that runs the master. Clients and agents trust a local server that
 /// runs as this user.
@@ -33,7 +33,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
     "the process at {peer} runs as user {user}, who is not trusted to run servers, and may have taken \
      the server's port: stop it, or set {MASTER_USER}={user} if that user runs your server"
 )]
-struct Untrusted {
+struct UntrustedServer {
     peer: SocketAddr,
     user: String,
 }
@@ -41,7 +41,7 @@ struct Untrusted {
 /// Returns whether a connection failed because its server may be an impostor.
 pub fn is_untrusted_peer(error: &(dyn Error + 'static)) -> bool {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-    inner.is_some_and(|inner| inner.is::<Untrusted>())
+    inner.is_some_and(|inner| inner.is::<UntrustedServer>())
         || error.source().is_some_and(is_untrusted_peer)
 }
 
@@ -53,13 +53,13 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
     }
     let peer = stream.peer_addr()?;
     match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await? {
-        Owner::Remote => Ok(()),
-        Owner::User(user) if TrustedUsers::new(master_user()).contains(user) => Ok(()),
-        Owner::User(user) => {
-            let untrusted = Untrusted { peer, user: name_of(user) };
+        SocketOwner::Remote => Ok(()),
+        SocketOwner::User(user) if TrustedUsers::new(master_user()).contains(user) => Ok(()),
+        SocketOwner::User(user) => {
+            let untrusted = UntrustedServer { peer, user: name_of(user) };
             Err(io::Error::new(io::ErrorKind::PermissionDenied, untrusted))
         }
-        Owner::Nobody => {
+        SocketOwner::Nobody => {
             let waited = ACCEPT_TIMEOUT.as_secs();
             let problem = format!(
                 "the process that listens at {peer} did not accept the connection within {waited} s"

@@ -27,7 +27,7 @@ pub struct SocketAddresses {
 
 /// The user of the other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Owner {
+pub enum SocketOwner {
     /// The id of a user of this machine.
     User(u32),
     /// The other end is on another machine.
@@ -46,18 +46,18 @@ impl SocketAddresses {
         Ok(Self { own: stream.local_addr()?, peer: stream.peer_addr()? })
     }
 
-    /// Finds the user that owns the other end. Waits up to `patience` for a server to accept the connection;
+    /// Finds the user that owns the other end. Waits up to `max_wait` for a server to accept the connection;
     /// use zero if the peer is a client.
     ///
     /// # Errors
     /// `/proc/net/tcp` cannot be read.
-    pub async fn peer_owner(self, patience: Duration) -> io::Result<Owner> {
-        let deadline = Instant::now() + patience;
+    pub async fn peer_owner(self, max_wait: Duration) -> io::Result<SocketOwner> {
+        let deadline = Instant::now() + max_wait;
         let mut pause = PAUSE;
         loop {
             let look = tokio::task::spawn_blocking(move || self.find_owner());
             match look.await.map_err(io::Error::other)?? {
-                Owner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
+                SocketOwner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
                 owner => return Ok(owner),
             }
             pause *= 2;
@@ -69,7 +69,7 @@ impl SocketAddresses {
     ///
     /// # Errors
     /// The server has closed the connection, or `/proc/net/tcp` cannot be read.
-    pub async fn server_owner(stream: &TcpStream, patience: Duration) -> io::Result<Owner> {
+    pub async fn server_owner(stream: &TcpStream, max_wait: Duration) -> io::Result<SocketOwner> {
         let closed = async {
             match stream.peek(&mut [0]).await {
                 Ok(0) => io::ErrorKind::ConnectionReset.into(),
@@ -81,12 +81,12 @@ impl SocketAddresses {
         };
         // Both arms are cancel-safe.
         tokio::select! {
-            owner = Self::of(stream)?.peer_owner(patience) => owner,
+            owner = Self::of(stream)?.peer_owner(max_wait) => owner,
             error = closed => Err(error),
         }
     }
 
-    fn find_owner(self) -> io::Result<Owner> {
+    fn find_owner(self) -> io::Result<SocketOwner> {
         let (own, peer) = (canonical(self.own), canonical(self.peer));
         let mut files = Vec::with_capacity(2);
         if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
@@ -109,11 +109,11 @@ impl SocketAddresses {
             };
             match find(table, own, peer)? {
                 Some(Socket { inode: 0, .. }) => is_here = true,
-                Some(Socket { user, .. }) => return Ok(Owner::User(user)),
+                Some(Socket { user, .. }) => return Ok(SocketOwner::User(user)),
                 None => {}
             }
         }
-        Ok(if is_here { Owner::Nobody } else { Owner::Remote })
+        Ok(if is_here { SocketOwner::Nobody } else { SocketOwner::Remote })
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
 
     /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
     /// server calls `accept`.
-    async fn looked_up(listen: &str, dial: &str) -> (Owner, Owner) {
+    async fn looked_up(listen: &str, dial: &str) -> (SocketOwner, SocketOwner) {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
         let client = TcpStream::connect((dial, port)).await.expect("connects");
@@ -206,10 +206,14 @@ mod tests {
 
     #[tokio::test]
     async fn finds_the_user_of_an_accepted_connection() {
-        let own = Owner::User(geteuid().as_raw());
+        let own = SocketOwner::User(geteuid().as_raw());
         for (listen, dial) in [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")] {
             // Until the server accepts the connection, the kernel lists the server's socket with user 0 and no inode.
-            assert_eq!(looked_up(listen, dial).await, (Owner::Nobody, own), "{listen} {dial}");
+            assert_eq!(
+                looked_up(listen, dial).await,
+                (SocketOwner::Nobody, own),
+                "{listen} {dial}"
+            );
         }
     }
 
@@ -221,7 +225,7 @@ mod tests {
         let (server, _) = listener.accept().await.expect("accepts");
         let ends = SocketAddresses::of(&server).expect("connected");
         drop(client);
-        assert_eq!(ends.find_owner().expect("reads"), Owner::Nobody);
+        assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Nobody);
     }
 
     /// Regression test: a master connected to a local server that exited before accepting. The master then waited four
@@ -246,7 +250,7 @@ mod tests {
             own: "192.0.2.1:5050".parse().expect("an address"),
             peer: "192.0.2.2:40000".parse().expect("an address"),
         };
-        assert_eq!(ends.find_owner().expect("reads"), Owner::Remote);
+        assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Remote);
     }
 
     #[test]

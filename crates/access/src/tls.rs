@@ -48,7 +48,7 @@ pub enum TlsError {
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<Files>,
-    current: Arc<Mutex<(Stamps, Arc<Material>)>>,
+    current: Arc<Mutex<(ModificationTimes, Arc<TlsMaterial>)>>,
 }
 
 impl fmt::Debug for Tls {
@@ -67,10 +67,10 @@ struct Files {
 }
 
 /// Modification times of the files, used to detect changes.
-type Stamps = Vec<Option<SystemTime>>;
+type ModificationTimes = Vec<Option<SystemTime>>;
 
 /// The loaded contents of the files.
-pub(crate) struct Material {
+pub(crate) struct TlsMaterial {
     ca_pem: Vec<u8>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
@@ -106,7 +106,7 @@ impl Tls {
     }
 
     /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
-    pub(crate) fn current(&self) -> Arc<Material> {
+    pub(crate) fn current(&self) -> Arc<TlsMaterial> {
         let stamps = self.files.stamps();
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.0 != stamps {
@@ -180,14 +180,14 @@ fn host(address: &str) -> &str {
 }
 
 impl Files {
-    fn stamps(&self) -> Stamps {
+    fn stamps(&self) -> ModificationTimes {
         let own = self.own.iter().flat_map(|(cert, key)| [cert, key]);
         let written =
             |path: &PathBuf| std::fs::metadata(path).and_then(|about| about.modified()).ok();
         [&self.ca].into_iter().chain(own).map(written).collect()
     }
 
-    fn material(&self) -> Result<Material, TlsError> {
+    fn material(&self) -> Result<TlsMaterial, TlsError> {
         let ca_pem = read(&self.ca)?;
         let mut authorities = RootCertStore::empty();
         for authority in certificates(&ca_pem, &self.ca)? {
@@ -202,7 +202,7 @@ impl Files {
             .with_root_certificates(Arc::clone(&authorities));
         let Some((cert, key)) = &self.own else {
             let client = Arc::new(client.with_no_client_auth());
-            return Ok(Material { ca_pem, own_pem: None, client, server: None });
+            return Ok(TlsMaterial { ca_pem, own_pem: None, client, server: None });
         };
         let cert_pem = read(cert)?;
         let key_pem =
@@ -229,7 +229,7 @@ impl Files {
         // Do not resume sessions. A resumed session skips the check of the client's certificate, which may have expired.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(Material {
+        Ok(TlsMaterial {
             ca_pem,
             own_pem: Some((cert_pem, key_pem)),
             client: Arc::new(client),

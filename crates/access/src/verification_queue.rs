@@ -19,19 +19,19 @@ pub(crate) const WAITING_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct VerificationQueue<C> {
     /// The principals that have queued secrets, in the order in which they will be served.
-    turns: VecDeque<Turn<C>>,
+    turns: VecDeque<PrincipalQueue<C>>,
 }
 
 #[derive(Debug)]
-struct Turn<C> {
+struct PrincipalQueue<C> {
     principal: Option<String>,
     /// The principal's queued secrets, sorted by rank. Never empty.
-    waiting: Vec<Guess<C>>,
+    waiting: Vec<UnverifiedSecret<C>>,
 }
 
 /// A secret that waits to be verified, with the reply channels of all callers that sent this secret.
 #[derive(Debug)]
-pub(crate) struct Guess<C> {
+pub(crate) struct UnverifiedSecret<C> {
     pub(crate) secret: String,
     pub(crate) callers: Vec<C>,
     digest: [u8; 32],
@@ -58,14 +58,19 @@ impl<C> VerificationQueue<C> {
         secret: &str,
         address: Option<IpAddr>,
         caller: C,
-    ) -> Option<Guess<C>> {
+    ) -> Option<UnverifiedSecret<C>> {
         let (digest, network) = (digest(secret), address.map(network));
-        let mut guess =
-            Guess { secret: secret.to_owned(), callers: vec![caller], digest, network, rank: 0 };
+        let mut guess = UnverifiedSecret {
+            secret: secret.to_owned(),
+            callers: vec![caller],
+            digest,
+            network,
+            rank: 0,
+        };
         let turn = self.turns.iter_mut().find(|turn| turn.principal.as_deref() == principal);
-        let Some(Turn { waiting, .. }) = turn else {
+        let Some(PrincipalQueue { waiting, .. }) = turn else {
             let principal = principal.map(str::to_owned);
-            self.turns.push_back(Turn { principal, waiting: vec![guess] });
+            self.turns.push_back(PrincipalQueue { principal, waiting: vec![guess] });
             return None;
         };
         if let Some(same) = waiting.iter_mut().find(|other| other.digest.ct_eq(&digest).into()) {
@@ -80,7 +85,7 @@ impl<C> VerificationQueue<C> {
 
     /// Removes and returns the next secret to verify, with the principal that it was sent for. Principals take turns
     /// (round-robin).
-    pub(crate) fn pop(&mut self) -> Option<(Option<String>, Guess<C>)> {
+    pub(crate) fn pop(&mut self) -> Option<(Option<String>, UnverifiedSecret<C>)> {
         let mut turn = self.turns.pop_front()?;
         let guess = turn.waiting.remove(0);
         let principal = turn.principal.clone();

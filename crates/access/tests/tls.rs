@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{
-    Acceptor, Certified, Identity, IdentityFlags, MASTER_NAME, Principal, ServerKind,
+    Acceptor, CertificateIdentity, Identity, IdentityFlags, MASTER_NAME, Principal, ServerKind,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
@@ -74,7 +74,7 @@ async fn meet_as(
     kind: ServerKind,
     server: &Acceptor,
     client: &Identity,
-) -> Result<Certified, String> {
+) -> Result<CertificateIdentity, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("known").to_string();
     let serving = async {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
-use mezzo_access::Authenticated;
+use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
 use crate::connection_limiter::{ConnectionLimiter, lock};
@@ -22,7 +22,7 @@ pub(crate) struct Admitted {
     /// This connection's key in [`Shares`](crate::shares::Shares), the table of connections by principal. `None` if
     /// authentication is not required.
     share_key: Option<u64>,
-    authenticated: Authenticated,
+    authenticated: ConnectionPrincipal,
     activity: Mutex<Activity>,
 }
 
@@ -42,7 +42,7 @@ struct Activity {
 
 impl Admitted {
     pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<Admitted> {
-        let (leave, authenticated) = (Arc::new(Notify::new()), Authenticated::default());
+        let (leave, authenticated) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
         let eviction_key =
             limiter.eviction_queue(|eviction_queue| match limiter.needs_authentication() {
                 true => eviction_queue.add_unauthenticated(&authenticated, &leave),
@@ -111,7 +111,7 @@ impl Admitted {
     }
 
     /// Returns the request extension in which successful authentication is recorded.
-    pub(crate) fn authenticated(&self) -> Authenticated {
+    pub(crate) fn authenticated(&self) -> ConnectionPrincipal {
         self.authenticated.clone()
     }
 

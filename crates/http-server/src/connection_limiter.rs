@@ -222,7 +222,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use mezzo_access::Authenticated;
+    use mezzo_access::ConnectionPrincipal;
 
     use super::*;
 
@@ -276,7 +276,7 @@ mod tests {
         let _requests = greedy.each_ref().map(|admitted| {
             let mut extensions = http::Extensions::new();
             extensions.insert(admitted.authenticated());
-            Authenticated::record(&extensions, "guest");
+            ConnectionPrincipal::record(&extensions, "guest");
             admitted.request()
         });
         let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
@@ -292,7 +292,7 @@ mod tests {
         let authenticate = |admitted: &Admitted| {
             let mut extensions = http::Extensions::new();
             extensions.insert(admitted.authenticated());
-            Authenticated::record(&extensions, "ann");
+            ConnectionPrincipal::record(&extensions, "ann");
         };
         let requests = [&idle, &stranger, &streaming].map(Admitted::request);
         authenticate(&idle);

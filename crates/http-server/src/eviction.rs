@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_access::Authenticated;
+use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
 /// Connections that can be evicted.
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 pub(crate) struct EvictionQueue {
     /// Connections that were unauthenticated when last checked, oldest first. Empty if authentication is not
     /// required.
-    unauthenticated: BTreeMap<u64, (Authenticated, Arc<Notify>)>,
+    unauthenticated: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     /// Idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
     next: u64,
@@ -21,7 +21,7 @@ impl EvictionQueue {
     /// Adds a new connection, and returns its key.
     pub(crate) fn add_unauthenticated(
         &mut self,
-        authenticated: &Authenticated,
+        authenticated: &ConnectionPrincipal,
         leave: &Arc<Notify>,
     ) -> u64 {
         self.next += 1;

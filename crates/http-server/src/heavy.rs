@@ -4,7 +4,7 @@
 use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 
-use mezzo_access::Authenticated;
+use mezzo_access::ConnectionPrincipal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
 
@@ -30,7 +30,7 @@ static PRINCIPALS: LazyLock<ClientSemaphores<Arc<str>>> =
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     turn: Arc<Semaphore>,
-    authenticated: Authenticated,
+    authenticated: ConnectionPrincipal,
 }
 
 /// Limits how many jobs of one kind of CPU-intensive work run at once. There is one slot for every two CPUs, and each
@@ -79,7 +79,7 @@ fn part_of_processors(part: usize) -> usize {
 }
 
 impl Connection {
-    pub(crate) fn new(authenticated: Authenticated) -> Self {
+    pub(crate) fn new(authenticated: ConnectionPrincipal) -> Self {
         Self { turn: Arc::new(Semaphore::new(1)), authenticated }
     }
 
@@ -161,7 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_of_one_connection_take_turns() {
-        let (one, other) = [(); 2].map(|()| Connection::new(Authenticated::default())).into();
+        let (one, other) = [(); 2].map(|()| Connection::new(ConnectionPrincipal::default())).into();
         let begin = |connection: &Connection| connection.clone().answering(wait_for_turn());
         let first = begin(&one).await;
         assert!(first.is_some() && begin(&other).await.is_some());
@@ -177,9 +177,9 @@ mod tests {
     async fn connections_of_one_principal_share_its_slots() {
         let begin = async |principal: &str| {
             let (mut extensions, authenticated) =
-                (http::Extensions::new(), Authenticated::default());
+                (http::Extensions::new(), ConnectionPrincipal::default());
             extensions.insert(authenticated.clone());
-            Authenticated::record(&extensions, principal);
+            ConnectionPrincipal::record(&extensions, principal);
             let turn = Connection::new(authenticated).answering(wait_for_turn());
             tokio::time::timeout(Duration::from_millis(50), turn).await
         };

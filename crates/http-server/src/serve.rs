@@ -14,7 +14,7 @@ use http::{Request, Response};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mezzo_access::{Acceptor, Certified, SocketAddresses, discard, is_grpc};
+use mezzo_access::{Acceptor, CertificateIdentity, SocketAddresses, discard, is_grpc};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
@@ -50,7 +50,7 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
-/// With an `acceptor`, connections use TLS, and the [`Certified`] identity of the client is added to each
+/// With an `acceptor`, connections use TLS, and the [`CertificateIdentity`] identity of the client is added to each
 /// request's extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that
 /// `pages` refuses do not reach the router.
 pub async fn serve(
@@ -112,7 +112,7 @@ pub async fn serve(
             heavy: heavy::Connection::new(admitted.authenticated()),
             slots: ResponseSlots::new(),
             priority: priority.clone(),
-            certified: Certified::default(),
+            certified: CertificateIdentity::default(),
             ends: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
@@ -185,9 +185,9 @@ async fn encrypted(
     stream: TcpStream,
     metered: impl FnOnce(TcpStream) -> MeteredSocket,
     limits: Limits,
-) -> io::Result<(Wire, Certified)> {
+) -> io::Result<(Wire, CertificateIdentity)> {
     let Some(acceptor) = acceptor else {
-        return Ok((Wire::Left(metered(stream)), Certified::default()));
+        return Ok((Wire::Left(metered(stream)), CertificateIdentity::default()));
     };
     tokio::time::timeout(limits.head, acceptor.accept(stream, metered)).await?
 }
@@ -250,7 +250,7 @@ struct Served {
     heavy: heavy::Connection,
     slots: ResponseSlots,
     priority: Priority,
-    certified: Certified,
+    certified: CertificateIdentity,
     ends: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,

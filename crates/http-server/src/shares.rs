@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use mezzo_access::Authenticated;
+use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
 /// All connections of a port, grouped by principal. Each connection is stored as a notifier that closes it, under a
@@ -12,20 +12,20 @@ use tokio::sync::Notify;
 pub(crate) struct Shares {
     /// Connections that are not in `by_principal` yet. Authenticated connections are moved there only when the server
     /// must choose a connection to close.
-    unsorted: BTreeMap<u64, (Authenticated, Arc<Notify>)>,
+    unsorted: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     by_principal: HashMap<Arc<str>, BTreeMap<u64, Arc<Notify>>>,
     next: u64,
 }
 
 impl Shares {
     /// Adds a connection, and returns its key.
-    pub(crate) fn add(&mut self, authenticated: &Authenticated, close: &Arc<Notify>) -> u64 {
+    pub(crate) fn add(&mut self, authenticated: &ConnectionPrincipal, close: &Arc<Notify>) -> u64 {
         self.next += 1;
         self.unsorted.insert(self.next, (authenticated.clone(), Arc::clone(close)));
         self.next
     }
 
-    pub(crate) fn remove(&mut self, key: u64, authenticated: &Authenticated) {
+    pub(crate) fn remove(&mut self, key: u64, authenticated: &ConnectionPrincipal) {
         if self.unsorted.remove(&key).is_none()
             && let Some(principal) = authenticated.principal()
             && let Some(connections) = self.by_principal.get_mut(principal)

@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use mezzo_access::{Owner, Principal, SocketAddresses, TrustedUsers, is_grpc};
+use mezzo_access::{Principal, SocketAddresses, SocketOwner, TrustedUsers, is_grpc};
 use tonic::Status;
 
 /// Kind of request that requires a trusted user.
@@ -39,13 +39,13 @@ impl RequestKind {
 
     /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
     /// other callers.
-    fn check(self, caller: Owner, trusted: TrustedUsers) -> Result<(), String> {
+    fn check(self, caller: SocketOwner, trusted: TrustedUsers) -> Result<(), String> {
         let who_the_caller_is = match caller {
-            Owner::User(user) if trusted.contains(user) => return Ok(()),
-            Owner::Remote if self != RequestKind::Backup => return Ok(()),
-            Owner::User(user) => format!("the caller is user {user}"),
-            Owner::Remote => "the caller is on another machine".to_owned(),
-            Owner::Nobody => "the caller has closed its connection".to_owned(),
+            SocketOwner::User(user) if trusted.contains(user) => return Ok(()),
+            SocketOwner::Remote if self != RequestKind::Backup => return Ok(()),
+            SocketOwner::User(user) => format!("the caller is user {user}"),
+            SocketOwner::Remote => "the caller is on another machine".to_owned(),
+            SocketOwner::Nobody => "the caller has closed its connection".to_owned(),
         };
         let action = match self {
             RequestKind::Backup => "take a backup",
@@ -79,7 +79,7 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     };
     let caller = match request.extensions().get::<SocketAddresses>() {
         Some(ends) => ends.peer_owner(Duration::ZERO).await,
-        None => Ok(Owner::Nobody),
+        None => Ok(SocketOwner::Nobody),
     };
     let checked = match caller {
         Ok(caller) => demand.check(caller, trusted),
@@ -126,23 +126,24 @@ mod tests {
         let trusted = TrustedUsers::new(None);
         let may = |demand: RequestKind, caller| demand.check(caller, trusted).is_ok();
         for demand in [RequestKind::Backup, RequestKind::Membership, RequestKind::Messages] {
-            assert!(may(demand, Owner::User(0)), "{demand:?}");
-            assert!(!may(demand, Owner::User(4_000_000)), "{demand:?}");
-            assert!(!may(demand, Owner::Nobody), "{demand:?}");
+            assert!(may(demand, SocketOwner::User(0)), "{demand:?}");
+            assert!(!may(demand, SocketOwner::User(4_000_000)), "{demand:?}");
+            assert!(!may(demand, SocketOwner::Nobody), "{demand:?}");
         }
-        assert!(!may(RequestKind::Backup, Owner::Remote));
+        assert!(!may(RequestKind::Backup, SocketOwner::Remote));
         assert!(
-            may(RequestKind::Membership, Owner::Remote)
-                && may(RequestKind::Messages, Owner::Remote)
+            may(RequestKind::Membership, SocketOwner::Remote)
+                && may(RequestKind::Messages, SocketOwner::Remote)
         );
         let refused =
-            RequestKind::Backup.check(Owner::User(4_000_000), trusted).expect_err("refused");
+            RequestKind::Backup.check(SocketOwner::User(4_000_000), trusted).expect_err("refused");
         assert!(
             refused.contains("only root and the master's own user may take a backup"),
             "{refused}"
         );
-        let refused =
-            RequestKind::Messages.check(Owner::User(4_000_000), trusted).expect_err("refused");
+        let refused = RequestKind::Messages
+            .check(SocketOwner::User(4_000_000), trusted)
+            .expect_err("refused");
         assert!(refused.contains("must run as the same user"), "{refused}");
     }
 }

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::stream::Stream;
-use mezzo_access::{Audited, Caller, may_log_refusal};
+use mezzo_access::{AuditGuard, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Charge, Messages, for_same_connection, send_messages};
 use mezzo_proto::decoded_size;
@@ -45,7 +45,7 @@ impl AgentLink for Api {
     ) -> Result<Response<Responses>, Status> {
         let caller = Caller::of(request.extensions());
         caller.check(Action::RegisterAgents, None).map_err(|denied| {
-            Audited::new(&caller, "REGISTER agent".to_owned()).ended(&Err::<(), _>(&denied));
+            AuditGuard::new(&caller, "REGISTER agent".to_owned()).ended(&Err::<(), _>(&denied));
             Status::permission_denied(denied.to_string())
         })?;
         let incoming = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
 use mezzo_master_core::{Answer, OperatorCommand};
 use mezzo_proto::storage::v1::MasterRecord;
@@ -70,7 +70,7 @@ impl Api {
     }
 
     async fn execute(&self, caller: &Caller, order: OperatorCommand) -> Result<Answer, Status> {
-        let told = Audited::new(caller, format!("{order:?}"));
+        let told = AuditGuard::new(caller, format!("{order:?}"));
         let result = self.context.handle.execute(order).await.map_err(unavailable)?;
         self.membership.members_changed();
         told.ended(&result);
@@ -95,7 +95,7 @@ impl MastersApi for Api {
         request: Request<BackupRequest>,
     ) -> Result<Response<BackupPieces>, Status> {
         let caller = manager(&request)?;
-        Audited::new(&caller, "BACKUP".to_owned()).ended(&Ok::<_, Status>(()));
+        AuditGuard::new(&caller, "BACKUP".to_owned()).ended(&Ok::<_, Status>(()));
         self.context.handle.confirm().await.map_err(unavailable)?;
         let term = self.membership.status().term;
         self.backups.begin(self.context.store.clone(), term).map(Response::new)
@@ -163,7 +163,7 @@ impl MastersApi for Api {
                 })?,
             node_id => node_id,
         };
-        let order = Audited::new(&caller, format!("HAND_OVER to master {successor}"));
+        let order = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));
         let refused = self
             .membership
             .hand_over(successor)

@@ -1,6 +1,6 @@
 //! The operator API over gRPC: the calls of the HTTP API, plus Mezzo's extensions.
 
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_master_core::Answer;
 use mezzo_proto::json;
 use mezzo_proto::v1::master::operator_server::Operator;
@@ -68,7 +68,7 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        let order = Audited::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
+        let order = AuditGuard::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
         let (task, policy) = (TaskId::from(&task), request.kill_policy);
         let audited = async move {

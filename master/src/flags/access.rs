@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use mezzo_access::{
-    Acceptor, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError, IdentityFlags, Known,
-    Plaintext, Realm, SecretFileError, acls_flag,
+    Acceptor, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError, IdentityFlags,
+    Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 use mezzo_proto::v1;
 
@@ -148,7 +148,7 @@ impl AccessFlags {
         if has_peers && principal.is_none() {
             return Err(AccessError::NoPeerCredential);
         }
-        let known = Known::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
+        let known = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let closed = Closed::of(self);
         // With `--allow-plaintext`, other masters may not have certificates yet.
         let requires_tls = acceptor.is_some() && !self.allow_plaintext;

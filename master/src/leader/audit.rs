@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use mezzo_access::Audited;
+use mezzo_access::AuditGuard;
 use mezzo_master_core::{Decision, Effect, Input, StreamId};
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::internal::v1::master_to_agent::Message;
@@ -14,7 +14,7 @@ use prost::Message as _;
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
-    subscribing: HashMap<StreamId, Audited>,
+    subscribing: HashMap<StreamId, AuditGuard>,
     /// Streams in `subscribing` that have closed. Their audit records are kept until `settled` is called, because the
     /// core's pending effects may still show whether the SUBSCRIBE succeeded.
     closed: Vec<StreamId>,
@@ -29,7 +29,7 @@ impl Audit {
                 let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
                 let claimed = info.and_then(|info| info.principal.as_deref());
                 let principal = principal.as_deref().or(claimed);
-                self.subscribing.insert(*stream, Audited::by(principal, subscription(call)));
+                self.subscribing.insert(*stream, AuditGuard::by(principal, subscription(call)));
             }
             Input::StreamClosed { stream } if self.subscribing.contains_key(stream) => {
                 self.closed.push(*stream);
@@ -72,7 +72,7 @@ impl Audit {
 /// Logs the core's decision on a framework's request.
 pub(crate) fn note(decision: Decision) {
     let Decision { principal, order, outcome } = decision;
-    Audited::by(principal.as_deref(), order).ended(&outcome);
+    AuditGuard::by(principal.as_deref(), order).ended(&outcome);
 }
 
 fn subscription(call: &Call) -> String {

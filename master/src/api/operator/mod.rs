@@ -18,7 +18,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_http_server::answer_body;
 use mezzo_proto::json;
 use mezzo_proto::v1::master::call::Type;
@@ -122,7 +122,7 @@ pub(crate) async fn invoke(
     if !is_command(call.r#type()) {
         return carry_out(context, call, caller).await;
     }
-    let order = Audited::new(caller, for_audit(&call));
+    let order = AuditGuard::new(caller, for_audit(&call));
     let (context, caller) = (context.clone(), caller.clone());
     let audited = async move {
         let outcome = carry_out(&context, call, &caller).await;

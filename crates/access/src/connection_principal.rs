@@ -8,9 +8,9 @@ use http::Extensions;
 /// The first principal that authenticated on a connection, if any. The server adds this to each request's
 /// extensions.
 #[derive(Debug, Clone, Default)]
-pub struct Authenticated(Arc<OnceLock<Arc<str>>>);
+pub struct ConnectionPrincipal(Arc<OnceLock<Arc<str>>>);
 
-impl Authenticated {
+impl ConnectionPrincipal {
     /// Records that the caller of the request with these extensions has authenticated as `principal`.
     pub fn record(extensions: &Extensions, principal: &str) {
         if let Some(Self(first)) = extensions.get() {
