@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use mezzo_authorization::Denied;
+use mezzo_authorization::AccessDenied;
 use mezzo_http_server::{Busy, Charge, read_body};
 use mezzo_proto::Required;
 use mezzo_proto::json::{self, JsonMessage};
@@ -112,8 +112,8 @@ impl Refusal {
     }
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for Refusal {
+    fn from(denied: AccessDenied) -> Self {
         Refusal { code: StatusCode::FORBIDDEN, message: format!("{denied}\n") }
     }
 }

@@ -14,7 +14,7 @@ use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
 use mezzo_agent_containerizer::sandbox::{SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
-use mezzo_authorization::{Action, Denied};
+use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
 use nix::fcntl::{OFlag, open};
@@ -52,7 +52,7 @@ pub(crate) enum FileError {
     #[error("cannot read '{path}' in the sandbox of task '{task}': {why}")]
     Refused { path: String, task: TaskId, why: Refused },
     #[error(transparent)]
-    Denied(#[from] Denied),
+    Denied(#[from] AccessDenied),
     #[error(transparent)]
     TooMany(#[from] TooManyFiles),
     #[error("could not read '{path}'")]
@@ -186,7 +186,7 @@ impl Files {
         framework: &FrameworkId,
         executor: &ExecutorId,
         container: Option<ContainerId>,
-    ) -> Result<Option<PathBuf>, Denied> {
+    ) -> Result<Option<PathBuf>, AccessDenied> {
         let sandbox = self.find_run(framework, executor, container.clone());
         // A sandbox directory is named after its container.
         let name = sandbox.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use mezzo_access::Caller;
-use mezzo_authorization::Denied;
+use mezzo_authorization::AccessDenied;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId};
 
 use super::files::Files;
@@ -55,7 +55,7 @@ impl Files {
         &self,
         caller: &Caller,
         path: &str,
-    ) -> Result<Option<SandboxPath>, Denied> {
+    ) -> Result<Option<SandboxPath>, AccessDenied> {
         let Some(Named { framework, executor, container, path }) = self.named(path) else {
             return Ok(None);
         };

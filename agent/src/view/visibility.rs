@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_authorization::{Action, Denied};
+use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
 use mezzo_types::{
@@ -50,7 +50,7 @@ impl View {
         framework: &FrameworkId,
         executor: &ExecutorId,
         container: Option<&ContainerId>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         let user = self.read().user_of(framework, executor, container);
         let checked = match &user {
             Some(user) => caller.check(Action::AccessSandboxes, Some(user)),

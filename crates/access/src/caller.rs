@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use http::StatusCode;
-use mezzo_authorization::{Acls, Action, Denied};
+use mezzo_authorization::{AccessDenied, Acls, Action};
 
 use crate::{CurrentAcls, Principal};
 
@@ -103,7 +103,7 @@ impl Caller {
     ///
     /// # Errors
     /// The ACLs deny the action.
-    pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), Denied> {
+    pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), AccessDenied> {
         self.acls.check(self.name(), action, object)
     }
 
@@ -111,12 +111,12 @@ impl Caller {
     ///
     /// # Errors
     /// The ACLs could deny the action for some object.
-    pub fn check_all(&self, action: Action) -> Result<(), Denied> {
+    pub fn check_all(&self, action: Action) -> Result<(), AccessDenied> {
         self.acls.check_all(self.name(), action)
     }
 }
 
-fn forbidden(denied: Denied) -> (StatusCode, String) {
+fn forbidden(denied: AccessDenied) -> (StatusCode, String) {
     (StatusCode::FORBIDDEN, format!("{denied}\n"))
 }
 

@@ -113,7 +113,7 @@ fn rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
 
 /// The result of an authorization check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verdict {
+pub struct AclDecision {
     pub is_allowed: bool,
     pub action: Action,
     pub reason: Reason,
@@ -130,9 +130,9 @@ pub enum Reason {
     Default,
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for AclDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Verdict { is_allowed, action, reason } = self;
+        let AclDecision { is_allowed, action, reason } = self;
         let verdict = if *is_allowed { "yes" } else { "no" };
         match reason {
             Reason::Administrator => write!(f, "{verdict}: administrators may do everything"),
@@ -146,17 +146,17 @@ impl fmt::Display for Verdict {
 
 /// A denied action. The message names the rule that denied it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Denied {
+pub struct AccessDenied {
     pub principal: Option<String>,
     pub object: Option<String>,
-    pub verdict: Verdict,
+    pub verdict: AclDecision,
 }
 
-impl std::error::Error for Denied {}
+impl std::error::Error for AccessDenied {}
 
-impl fmt::Display for Denied {
+impl fmt::Display for AccessDenied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Denied { principal, object, verdict: Verdict { action, reason, .. } } = self;
+        let AccessDenied { principal, object, verdict: AclDecision { action, reason, .. } } = self;
         f.write_str("Not authorized: ")?;
         match principal {
             Some(principal) => write!(f, "'{principal}'")?,
@@ -194,11 +194,11 @@ impl Acls {
         principal: Option<&str>,
         action: Action,
         object: Option<&str>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         let verdict = self.authorize(principal, action, object);
         match verdict.is_allowed {
             true => Ok(()),
-            false => Err(Denied {
+            false => Err(AccessDenied {
                 principal: principal.map(str::to_owned),
                 object: object.map(str::to_owned),
                 verdict,
@@ -218,18 +218,18 @@ impl Acls {
         principal: Option<&str>,
         action: Action,
         object: Option<&str>,
-    ) -> Verdict {
+    ) -> AclDecision {
         if self.is_administrator(principal) {
-            return Verdict { is_allowed: true, action, reason: Reason::Administrator };
+            return AclDecision { is_allowed: true, action, reason: Reason::Administrator };
         }
         let is_match =
             |rule: &&Rule| rule.principals.matches(principal) && rule.objects.matches(object);
         let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_match(rule));
         match found {
             Some((at, rule)) => {
-                Verdict { is_allowed: rule.allows(), action, reason: Reason::Rule(at + 1) }
+                AclDecision { is_allowed: rule.allows(), action, reason: Reason::Rule(at + 1) }
             }
-            None => Verdict { is_allowed: self.permissive, action, reason: Reason::Default },
+            None => AclDecision { is_allowed: self.permissive, action, reason: Reason::Default },
         }
     }
 
@@ -242,17 +242,17 @@ impl Acls {
     ///
     /// # Errors
     /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
-    pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), Denied> {
+    pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
         // A rule for all objects hides the rules after it.
         let denial = (self.rules(action).iter().enumerate())
             .filter(|(_, rule)| rule.principals.matches(principal))
             .find(|(_, rule)| rule.objects.matches(None) || !rule.allows())
             .filter(|(_, rule)| !rule.allows());
         match denial {
-            Some((at, _)) if !self.is_administrator(principal) => Err(Denied {
+            Some((at, _)) if !self.is_administrator(principal) => Err(AccessDenied {
                 principal: principal.map(str::to_owned),
                 object: None,
-                verdict: Verdict { is_allowed: false, action, reason: Reason::Rule(at + 1) },
+                verdict: AclDecision { is_allowed: false, action, reason: Reason::Rule(at + 1) },
             }),
             _ => self.check(principal, action, None),
         }
@@ -288,7 +288,7 @@ mod tests {
             ]}"#,
         );
         let authorize = |principal, user| {
-            let Verdict { is_allowed, reason, .. } =
+            let AclDecision { is_allowed, reason, .. } =
                 acls.authorize(principal, Action::RunTasks, user);
             (is_allowed, reason)
         };

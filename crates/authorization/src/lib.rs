@@ -21,5 +21,5 @@ mod action;
 mod names;
 mod unique_keys;
 
-pub use acls::{Acls, AclsError, Denied, Reason, Verdict};
+pub use acls::{AccessDenied, AclDecision, Acls, AclsError, Reason};
 pub use action::{Action, UnknownAction};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_authorization::{Acls, Action, Denied};
+use mezzo_authorization::{AccessDenied, Acls, Action};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerRequest, Resource, ResourceOperation, Resources, UNRESERVED_ROLE};
 
@@ -33,7 +33,7 @@ pub(crate) fn may_kill_tasks(
     acls: &Acls,
     principal: Option<&str>,
     framework: Option<&Framework>,
-) -> Result<(), Denied> {
+) -> Result<(), AccessDenied> {
     if let Some(framework) = framework {
         let checked = framework.may_be_ended(acls, principal);
         let user = framework.info().user.as_str();
@@ -51,7 +51,11 @@ impl Framework {
     }
 
     /// Checks whether the operator `principal` may tear down the framework or kill its tasks.
-    pub(crate) fn may_be_ended(&self, acls: &Acls, principal: Option<&str>) -> Result<(), Denied> {
+    pub(crate) fn may_be_ended(
+        &self,
+        acls: &Acls,
+        principal: Option<&str>,
+    ) -> Result<(), AccessDenied> {
         acls.check(
             principal,
             Action::TeardownFrameworks,
@@ -60,7 +64,11 @@ impl Framework {
     }
 
     /// Checks whether the framework may subscribe to these roles.
-    pub(crate) fn may_be_in(&self, acls: &Acls, roles: &BTreeSet<String>) -> Result<(), Denied> {
+    pub(crate) fn may_be_in(
+        &self,
+        acls: &Acls,
+        roles: &BTreeSet<String>,
+    ) -> Result<(), AccessDenied> {
         may_subscribe(acls, self.acl_principal(), roles)
     }
 
@@ -70,7 +78,7 @@ impl Framework {
         acls: &Acls,
         task: &v1::TaskInfo,
         executor: Option<&v1::ExecutorInfo>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
@@ -79,7 +87,11 @@ impl Framework {
     }
 
     /// Checks whether the framework may start a task group's executor, whose user can differ from the tasks' users.
-    pub(crate) fn may_start(&self, acls: &Acls, executor: &v1::ExecutorInfo) -> Result<(), Denied> {
+    pub(crate) fn may_start(
+        &self,
+        acls: &Acls,
+        executor: &v1::ExecutorInfo,
+    ) -> Result<(), AccessDenied> {
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
         self.may_run_as(acls, user, executor.container.as_ref())
     }
@@ -91,7 +103,7 @@ impl Framework {
         acls: &Acls,
         user: Option<&str>,
         container: Option<&v1::ContainerInfo>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         // A parse error can be ignored here, because validation rejects such a container later.
         let is_root = ContainerRequest::parse(container).is_ok_and(|of| of.is_root_equivalent());
         let user = if is_root { "root" } else { user.unwrap_or(&self.info().user) };
@@ -104,7 +116,7 @@ impl Framework {
         acls: &Acls,
         operation: &ResourceOperation,
         total: &Resources,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         may_operate(acls, self.acl_principal(), operation, total)
     }
 }
@@ -114,7 +126,7 @@ pub(crate) fn may_subscribe(
     acls: &Acls,
     principal: Option<&str>,
     roles: &BTreeSet<String>,
-) -> Result<(), Denied> {
+) -> Result<(), AccessDenied> {
     let each = |role: &String| acls.check(principal, Action::RegisterFrameworks, Some(role));
     roles.iter().try_for_each(each)
 }
@@ -125,7 +137,7 @@ pub(crate) fn may_operate(
     principal: Option<&str>,
     operation: &ResourceOperation,
     total: &Resources,
-) -> Result<(), Denied> {
+) -> Result<(), AccessDenied> {
     let check = |action, object: &str| acls.check(principal, action, Some(object));
     let role =
         |resource: &Resource| resource.reservation_role().unwrap_or(UNRESERVED_ROLE).to_owned();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_authorization::Denied;
+use mezzo_authorization::AccessDenied;
 use mezzo_master_allocator::Explanation;
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::storage::v1::Command;
@@ -80,8 +80,8 @@ pub enum Refusal {
     Unavailable(String),
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for Refusal {
+    fn from(denied: AccessDenied) -> Self {
         Self::Forbidden(denied.to_string())
     }
 }

@@ -2,7 +2,7 @@
 //! which knows their owners. Calls that return lists are never denied; their responses omit the items that the caller
 //! may not see.
 
-use mezzo_authorization::{Action, Denied};
+use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_types::UNRESERVED_ROLE;
@@ -11,7 +11,7 @@ use mezzo_access::Caller;
 
 /// Checks that the caller may make the call. A missing call body is rejected later, by the handler.
 #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
-pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
+pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
     let all = |action| caller.check(action, None);
     let one = |action, role: &str| caller.check(action, Some(role));
     match call.r#type() {
