@@ -17,7 +17,7 @@ const ONCE: &str = "MEZZO_FAULT_POINTS_ONCE";
 const SEEN: &str = "MEZZO_FAULT_POINTS_SEEN";
 
 static ARMED: AtomicBool = AtomicBool::new(false);
-static PLAN: OnceLock<Plan> = OnceLock::new();
+static PLAN: OnceLock<FaultConfig> = OnceLock::new();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
@@ -33,7 +33,7 @@ struct Trigger {
 }
 
 #[derive(Debug)]
-struct Plan {
+struct FaultConfig {
     /// The triggers of each point, indexed like [`POINTS`].
     triggers: Vec<Vec<Trigger>>,
     passed: Vec<AtomicU32>,
@@ -57,7 +57,7 @@ pub fn arm() -> Result<(), String> {
     if let Some(path) = &seen {
         append(path, "").map_err(|error| format!("could not open {SEEN}={path:?}: {error}"))?;
     }
-    let plan = Plan {
+    let plan = FaultConfig {
         triggers: parse(&text).map_err(|problem| format!("{ACTIONS}={text:?}: {problem}"))?,
         passed: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
         once: std::env::var_os(ONCE).map(PathBuf::from),
