@@ -27,7 +27,7 @@ use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_d
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
 use mezzo_http_server::{
-    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
+    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
 };
 use mezzo_proto::v1;
 use mezzo_store::WriteError;
@@ -418,7 +418,7 @@ impl Recovered {
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
         let files = files.map_err(AgentError::Follow)?;
         let store = records.store().clone();
-        let connections = connections_beside(raise_open_files(), Share::Half);
+        let connections = connection_limit_for(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
         let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
         let port_load = PortLoad::new(&listener, limiter.clone())

@@ -191,7 +191,7 @@ pub async fn run(
     metrics::register_store(&metrics, &disk, &syncs);
     metrics::register_log(&metrics, replica.membership());
     let open_files = mezzo_http_server::raise_open_files();
-    let connections = mezzo_http_server::connections_beside(open_files, Share::Most);
+    let connections = mezzo_http_server::connection_limit_for(open_files, Share::Most);
     let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
     metrics::register_port(&metrics, limiter.clone());
     let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };

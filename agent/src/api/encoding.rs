@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use mezzo_authorization::AccessDenied;
-use mezzo_http_server::{Busy, Charge, read_body};
+use mezzo_http_server::{BudgetExhausted, Charge, read_body};
 use mezzo_proto::Required;
 use mezzo_proto::json::{self, JsonMessage};
 
@@ -118,8 +118,8 @@ impl From<AccessDenied> for Refusal {
     }
 }
 
-impl From<Busy> for Refusal {
-    fn from(busy: Busy) -> Self {
+impl From<BudgetExhausted> for Refusal {
+    fn from(busy: BudgetExhausted) -> Self {
         Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: busy.to_string() }
     }
 }

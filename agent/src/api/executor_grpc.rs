@@ -9,7 +9,7 @@ use futures::stream::{Stream, StreamExt};
 use http::header::AUTHORIZATION;
 use mezzo_access::{ConnectionPrincipal, ExecutorClaims};
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
-use mezzo_http_server::{Messages, Received, send_messages};
+use mezzo_http_server::{BufferedBody, Messages, send_messages};
 use mezzo_proto::grpc::decode;
 use mezzo_proto::v1::executor::{Call, CallResult, ConnectRequest, call};
 use tokio::sync::{mpsc, oneshot};
@@ -119,7 +119,7 @@ impl Api {
 async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
     // Use an empty `charge`: the gRPC stream has already reserved these bytes in the API's memory budget when it read
     // them.
-    let received = Received { bytes, charge: Arc::default() };
+    let received = BufferedBody { bytes, charge: Arc::default() };
     received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
 }
 

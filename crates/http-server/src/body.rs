@@ -12,32 +12,32 @@ use http::{HeaderMap, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
-use crate::arrival::{AbortReason, Arrival, PART};
-use crate::budget::{Budget, Busy, Charge};
+use crate::budget::{Budget, BudgetExhausted, Charge};
 use crate::limits::Limits;
+use crate::partial_body::{AbortReason, PART, PartialBody};
 
 /// A body that was read.
 #[derive(Debug)]
-pub struct Received {
+pub struct BufferedBody {
     pub bytes: Bytes,
     /// The reservation of the body's memory in the budget. Keep it for as long as any data derived from the body
     /// exists.
     pub charge: Arc<Charge>,
 }
 
-impl Received {
+impl BufferedBody {
     /// Parses the body. A large body is parsed on a blocking thread, so that it does not delay other requests.
     pub async fn parse<T: Send + 'static>(
         &self,
         parse: impl FnOnce(Bytes) -> T + Send + 'static,
     ) -> T {
-        crate::heavy::parse(self.bytes.clone(), Arc::clone(&self.charge), parse).await
+        crate::heavy_work::parse(self.bytes.clone(), Arc::clone(&self.charge), parse).await
     }
 }
 
 /// Failure to read a body.
 #[derive(Debug, thiserror::Error)]
-pub enum BodyRefusal {
+pub enum BodyError {
     #[error("the request body exceeds the limit of {limit} bytes")]
     TooLong { limit: usize },
     #[error(
@@ -52,21 +52,19 @@ pub enum BodyRefusal {
     )]
     Displaced { received: usize },
     #[error(transparent)]
-    Busy(#[from] Busy),
+    Busy(#[from] BudgetExhausted),
     #[error("the request body could not be read: {0}")]
     Broken(axum::Error),
 }
 
-impl BodyRefusal {
+impl BodyError {
     /// Returns the HTTP status for the response.
     pub fn status(&self) -> StatusCode {
         match self {
-            BodyRefusal::TooLong { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            BodyRefusal::TooSlow { .. } | BodyRefusal::Displaced { .. } => {
-                StatusCode::REQUEST_TIMEOUT
-            }
-            BodyRefusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
-            BodyRefusal::Broken(_) => StatusCode::BAD_REQUEST,
+            BodyError::TooLong { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::TooSlow { .. } | BodyError::Displaced { .. } => StatusCode::REQUEST_TIMEOUT,
+            BodyError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+            BodyError::Broken(_) => StatusCode::BAD_REQUEST,
         }
     }
 }
@@ -75,24 +73,24 @@ impl BodyRefusal {
 ///
 /// # Errors
 /// The body exceeds `limit` bytes or times out, the memory budget is exhausted, or the peer aborts. See
-/// [`BodyRefusal::status`].
+/// [`BodyError::status`].
 pub async fn read_body(
     headers: &HeaderMap,
     mut body: Body,
     limit: usize,
     limits: &Limits,
     budget: &Budget,
-) -> Result<Received, BodyRefusal> {
+) -> Result<BufferedBody, BodyError> {
     let announced = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
     if announced.is_some_and(|length| length > limit as u64) {
-        return Err(BodyRefusal::TooLong { limit });
+        return Err(BodyError::TooLong { limit });
     }
-    let mut arrival = Arrival::new(limits.body, budget.clone());
+    let mut partial = PartialBody::new(limits.body, budget.clone());
     let given_up = |why, received| match why {
-        AbortReason::Slow => BodyRefusal::TooSlow { received, time: limits.body },
-        AbortReason::Displaced => BodyRefusal::Displaced { received },
+        AbortReason::Slow => BodyError::TooSlow { received, time: limits.body },
+        AbortReason::Displaced => BodyError::Displaced { received },
     };
     let mut first: Option<Bytes> = None;
     let mut whole = BytesMut::new();
@@ -106,7 +104,7 @@ pub async fn read_body(
             false => tokio::select! {
                 biased;
                 frame = body.frame() => frame,
-                why = poll_fn(|context| arrival.poll_given_up(context)) => {
+                why = poll_fn(|context| partial.poll_given_up(context)) => {
                     return Err(given_up(why, received));
                 }
             },
@@ -115,17 +113,17 @@ pub async fn read_body(
             Some(Ok(frame)) => frame.data_ref().map_or(0, Bytes::len),
             _ => 0,
         };
-        arrival.received(length).map_err(|why| given_up(why, received))?;
+        partial.received(length).map_err(|why| given_up(why, received))?;
         let Some(frame) = frame else { break };
-        let Ok(data) = frame.map_err(BodyRefusal::Broken)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
         if data.is_empty() {
             continue;
         }
         let length = received + data.len();
         if length > limit {
-            return Err(BodyRefusal::TooLong { limit });
+            return Err(BodyError::TooLong { limit });
         }
-        arrival.grow(length).await?;
+        partial.grow(length).await?;
         // Most bodies arrive as a single chunk, which need not be copied.
         match first.take() {
             None if whole.is_empty() => first = Some(data),
@@ -136,19 +134,19 @@ pub async fn read_body(
         }
     }
     let bytes = first.unwrap_or_else(|| whole.freeze());
-    Ok(Received { bytes, charge: Arc::new(arrival.into_charge()) })
+    Ok(BufferedBody { bytes, charge: Arc::new(partial.into_charge()) })
 }
 
 /// Returns a response body that is charged to `budget` until it has been sent.
 ///
 /// # Errors
 /// The budget is exhausted.
-pub fn answer_body(bytes: Bytes, budget: &Budget) -> Result<Body, Busy> {
+pub fn answer_body(bytes: Bytes, budget: &Budget) -> Result<Body, BudgetExhausted> {
     let charge = budget.charge(bytes.len())?;
-    Ok(Body::new(Charged { bytes: Some(bytes), _charge: charge }))
+    Ok(Body::new(ChargedBytes { bytes: Some(bytes), _charge: charge }))
 }
 
-struct Charged {
+struct ChargedBytes {
     bytes: Option<Bytes>,
     _charge: Charge,
 }
@@ -156,7 +154,7 @@ struct Charged {
 /// Size of a response chunk. hyper keeps a chunk in memory until it is fully sent.
 const PIECE: usize = 64 * 1024;
 
-impl HttpBody for Charged {
+impl HttpBody for ChargedBytes {
     type Data = Bytes;
     type Error = std::convert::Infallible;
 
@@ -188,7 +186,7 @@ mod tests {
 
     const LIMITS: Limits = Limits { body: Duration::from_millis(50), ..Limits::new(8) };
 
-    async fn read(body: Body, limit: usize) -> Result<Bytes, BodyRefusal> {
+    async fn read(body: Body, limit: usize) -> Result<Bytes, BodyError> {
         let budget = Budget::new(256 * 1024);
         let read = read_body(&HeaderMap::new(), body, limit, &LIMITS, &budget).await;
         read.map(|received| received.bytes)
@@ -223,7 +221,7 @@ mod tests {
         let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, "101".parse().unwrap())]);
         let body = Body::from("never looked at");
         let read = read_body(&headers, body, 100, &LIMITS, &Budget::new(0)).await;
-        assert!(matches!(read, Err(BodyRefusal::TooLong { limit: 100 })), "{read:?}");
+        assert!(matches!(read, Err(BodyError::TooLong { limit: 100 })), "{read:?}");
     }
 
     #[tokio::test]

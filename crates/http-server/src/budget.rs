@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::limits::FREE_BYTES;
-use crate::stalled_bodies::{Lent, Loan};
+use crate::stalled_bodies::{Loan, Loans};
 
 /// Number of bytes that one semaphore permit stands for. A semaphore acquires at most `u32::MAX` permits at once, too
 /// few to use a permit per byte.
@@ -26,7 +26,7 @@ const LOOK: Duration = Duration::from_millis(25);
 pub struct Budget {
     pages: Arc<Semaphore>,
     bytes: usize,
-    lent: Lent,
+    lent: Loans,
 }
 
 /// A reservation of memory in a [`Budget`]. Dropping the charge returns the memory to the budget.
@@ -42,30 +42,30 @@ pub struct Charge {
     "the server is busy: requests and responses in progress have reached the limit of {limit} bytes \
      of memory; try again"
 )]
-pub struct Busy {
+pub struct BudgetExhausted {
     limit: usize,
 }
 
-impl From<Busy> for Status {
-    fn from(busy: Busy) -> Self {
+impl From<BudgetExhausted> for Status {
+    fn from(busy: BudgetExhausted) -> Self {
         Status::resource_exhausted(busy.to_string())
     }
 }
 
 impl Budget {
     pub fn new(bytes: usize) -> Budget {
-        Budget { pages: Arc::new(Semaphore::new(bytes / PAGE)), bytes, lent: Lent::default() }
+        Budget { pages: Arc::new(Semaphore::new(bytes / PAGE)), bytes, lent: Loans::default() }
     }
 
     /// Reserves `bytes` without waiting. Aborts stalled bodies if that frees enough memory.
     ///
     /// # Errors
     /// The budget is exhausted.
-    pub fn charge(&self, bytes: usize) -> Result<Charge, Busy> {
+    pub fn charge(&self, bytes: usize) -> Result<Charge, BudgetExhausted> {
         if bytes <= FREE_BYTES {
             return Ok(Charge { bytes, pages: None });
         }
-        let busy = Busy { limit: self.bytes };
+        let busy = BudgetExhausted { limit: self.bytes };
         let pages = u32::try_from(bytes.div_ceil(PAGE)).map_err(|_| busy)?;
         let take = || Arc::clone(&self.pages).try_acquire_many_owned(pages);
         let missing = || (pages as usize).saturating_sub(self.pages.available_permits()) * PAGE;
@@ -96,7 +96,11 @@ impl Charge {
     ///
     /// # Errors
     /// The budget stays exhausted. The charge is unchanged.
-    pub(crate) async fn grow(&mut self, budget: &Budget, bytes: usize) -> Result<(), Busy> {
+    pub(crate) async fn grow(
+        &mut self,
+        budget: &Budget,
+        bytes: usize,
+    ) -> Result<(), BudgetExhausted> {
         if bytes > self.bytes {
             // Double the charge, so that a body with many small chunks is charged only a few times.
             let larger = bytes.max(2 * self.bytes);

@@ -13,12 +13,12 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::admitted::Admitted;
+use crate::connection_permit::ConnectionPermit;
 use crate::control_frames::ControlFrames;
 use crate::limits::Limits;
 use crate::metered_socket::MeteredSocket;
 use crate::stream_pacer::StreamPacer;
-use crate::unread::{ConnectionMemory, Counted};
+use crate::unread_responses::{ConnectionMemory, MemoryGuard};
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
@@ -33,25 +33,25 @@ const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\
     the request took too long to arrive\n";
 
 /// A plaintext or TLS stream.
-pub(crate) type Wire = Either<MeteredSocket, Box<TlsStream<MeteredSocket>>>;
+pub(crate) type ClientStream = Either<MeteredSocket, Box<TlsStream<MeteredSocket>>>;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
-    stream: Wire,
+    stream: ClientStream,
     limits: Limits,
-    admitted: Arc<Admitted>,
-    reading: Reading,
+    permit: Arc<ConnectionPermit>,
+    reading: ReadState,
     control_frames: ControlFrames,
     pacer: StreamPacer,
     read_deadline: Deadline,
     write_deadline: Deadline,
     memory: Arc<ConnectionMemory>,
     /// Memory held by an incomplete request.
-    incomplete: Option<Counted>,
+    incomplete: Option<MemoryGuard>,
 }
 
 #[derive(Debug)]
-struct Reading {
+struct ReadState {
     /// Bytes received since the connection opened or last became idle. On HTTP/1.1, these are the start of the next
     /// request's headers.
     head: usize,
@@ -93,19 +93,19 @@ impl Deadline {
 
 impl Connection {
     pub(crate) fn new(
-        stream: Wire,
+        stream: ClientStream,
         limits: Limits,
-        admitted: Arc<Admitted>,
+        permit: Arc<ConnectionPermit>,
         memory: Arc<ConnectionMemory>,
     ) -> Connection {
-        let reading = Reading { head: 0, first: [0; HTTP2.len()], length: 0, requests: 0 };
+        let reading = ReadState { head: 0, first: [0; HTTP2.len()], length: 0, requests: 0 };
         let mut read_deadline = Deadline::default();
         let now = Instant::now();
         read_deadline.start(now + limits.head);
         Connection {
             stream,
             limits,
-            admitted,
+            permit,
             reading,
             control_frames: ControlFrames::new(now),
             pacer: StreamPacer::default(),
@@ -120,9 +120,9 @@ impl Connection {
     /// far plus `room` bytes of free space. Without this count, peers could exhaust memory with large requests that
     /// they never finish.
     fn count_incomplete(&mut self, room: usize) {
-        let is_head = !self.admitted.is_busy() && !self.is_http2();
+        let is_head = !self.permit.is_busy() && !self.is_http2();
         let bytes = room + if is_head { self.reading.head } else { 0 };
-        let counted = self.incomplete.as_ref().map_or(0, Counted::bytes);
+        let counted = self.incomplete.as_ref().map_or(0, MemoryGuard::bytes);
         if bytes > FREE_HEAD_BYTES && bytes != counted {
             self.incomplete = Some(self.memory.count(bytes));
         } else if bytes <= FREE_HEAD_BYTES {
@@ -141,8 +141,8 @@ impl Connection {
     /// Updates the read timeout: stops it while a request is in progress, and starts the idle timeout once all requests
     /// are answered.
     fn watch(&mut self) {
-        let requests = self.admitted.requests();
-        if self.admitted.is_busy() {
+        let requests = self.permit.requests();
+        if self.permit.is_busy() {
             self.read_deadline.stop();
         } else if self.reading.requests != requests {
             self.reading.requests = requests;
@@ -152,8 +152,8 @@ impl Connection {
     }
 
     fn overdue(&mut self, context: &mut Context<'_>, what: &'static str) -> io::Error {
-        self.admitted.limiter().count_overdue();
-        if self.reading.head > 0 && !self.is_http2() && !self.admitted.is_busy() {
+        self.permit.limiter().count_overdue();
+        if self.reading.head > 0 && !self.is_http2() && !self.permit.is_busy() {
             // Best effort. No response is in progress, so this write cannot corrupt a response.
             let _ = Pin::new(&mut self.stream).poll_write(context, TIMEOUT);
         }
@@ -174,7 +174,7 @@ impl AsyncRead for Connection {
                 this.overdue(context, "the peer did not send a request in time")
             ));
         }
-        ready!(this.admitted.poll_may_read(context));
+        ready!(this.permit.poll_may_read(context));
         let before = buffer.filled().len();
         let read = match ready!(this.pacer.poll_held(context, buffer)) {
             true => Poll::Ready(Ok(())),
@@ -199,15 +199,15 @@ impl AsyncRead for Connection {
         let first = reading.head == 0;
         reading.head = reading.head.saturating_add(new.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {
-            this.admitted.limiter().count_overdue();
+            this.permit.limiter().count_overdue();
             return Poll::Ready(Err(io::Error::other(
                 "the peer sent too many HTTP/2 control frames, such as pings",
             )));
         }
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
         // belong to a request: they may acknowledge a ping, for example.
-        let begins = first && this.admitted.requests() > 0 && !this.is_http2();
-        if begins && !this.admitted.is_busy() {
+        let begins = first && this.permit.requests() > 0 && !this.is_http2();
+        if begins && !this.permit.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);
         }
         read
@@ -235,7 +235,7 @@ impl Connection {
             self.write_deadline.start(Instant::now() + self.limits.peer);
         }
         if self.write_deadline.poll(context).is_ready() {
-            self.admitted.limiter().count_overdue();
+            self.permit.limiter().count_overdue();
             let error = io::Error::new(
                 io::ErrorKind::TimedOut,
                 "write timed out: the peer stopped reading from the connection",
@@ -289,7 +289,7 @@ mod tests {
 
     use super::*;
     use crate::connection_limiter::ConnectionLimiter;
-    use crate::unread::Unread;
+    use crate::unread_responses::UnreadResponses;
 
     #[tokio::test]
     async fn write_times_out_if_peer_does_not_read() {
@@ -298,10 +298,10 @@ mod tests {
         let (stream, _) = listener.accept().await.unwrap();
         let limiter = ConnectionLimiter::new(8, false);
         let limits = Limits { peer: Duration::from_millis(100), ..Limits::new(8) };
-        let (memory, admitted) =
-            (Unread::new(limits.unread).connection(), limiter.admit().unwrap());
-        let stream = MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&memory));
-        let mut connection = Connection::new(Either::Left(stream), limits, admitted, memory);
+        let (memory, permit) =
+            (UnreadResponses::new(limits.unread).connection(), limiter.admit().unwrap());
+        let stream = MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&memory));
+        let mut connection = Connection::new(Either::Left(stream), limits, permit, memory);
         // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout of `Connection` and
         // not from the kernel.
         let error = loop {

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::admitted::Admitted;
+use crate::connection_permit::ConnectionPermit;
 use crate::eviction::EvictionQueue;
 use crate::limits::REPORT_PAUSE;
 use crate::shares::Shares;
-use crate::web_pages::PageRefusal;
+use crate::web_pages::PageError;
 
 /// Divisor of the connection limit. Each principal may keep `limit / PROTECTED_SHARE` active connections, which are
 /// never closed to make room for new connections.
@@ -85,14 +85,14 @@ impl ConnectionLimiter {
     }
 
     /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
-    /// 1. while few connections are unauthenticated, the connection that `instead_of_newcomer` chooses;
+    /// 1. while few connections are unauthenticated, the connection that `choose_victim` chooses;
     /// 2. the oldest unauthenticated connection, if authentication is required;
     /// 3. the connection that has been idle longest;
     /// 4. a connection of the principal with the most connections.
     ///
     /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns `None` if no connection
     /// can be evicted.
-    pub(crate) fn admit(&self) -> Option<Arc<Admitted>> {
+    pub(crate) fn admit(&self) -> Option<Arc<ConnectionPermit>> {
         let limit = self.shared.limit;
         // A connection that was chosen for eviction stays open if it receives a request just then. The number of
         // connections can therefore exceed the limit. Refuse new connections once the excess is more than about a
@@ -104,7 +104,7 @@ impl ConnectionLimiter {
             return None;
         }
         self.shared.open.fetch_add(1, Ordering::Relaxed);
-        Some(Admitted::new(self.clone()))
+        Some(ConnectionPermit::new(self.clone()))
     }
 
     /// Chooses an idle connection to close, or else a connection of a principal that uses more than half of the limit.
@@ -112,7 +112,7 @@ impl ConnectionLimiter {
     ///
     /// This spares the unauthenticated connections while they are few. Otherwise, at the limit, each new connection
     /// would evict the previous new connection in the middle of its TLS handshake.
-    fn instead_of_newcomer(&self) -> Option<Arc<Notify>> {
+    fn choose_victim(&self) -> Option<Arc<Notify>> {
         let limit = self.shared.limit;
         if self.eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
             return None;
@@ -124,7 +124,7 @@ impl ConnectionLimiter {
     /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
     /// closed.
     pub(crate) fn displace(&self) -> bool {
-        let first = self.instead_of_newcomer();
+        let first = self.choose_victim();
         let first = first.or_else(|| self.eviction_queue(EvictionQueue::take_first));
         let protected = (self.shared.limit / PROTECTED_SHARE).max(1);
         let first = first.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
@@ -157,7 +157,7 @@ impl ConnectionLimiter {
     }
 
     /// Logs why a request was refused, at most once in [`REPORT_PAUSE`].
-    pub(crate) fn report_refusal(&self, refusal: &PageRefusal) {
+    pub(crate) fn report_refusal(&self, refusal: &PageError) {
         let now = Instant::now();
         let mut table = self.table();
         if is_due(table.reported_refusal, now) {
@@ -226,8 +226,8 @@ mod tests {
 
     use super::*;
 
-    fn told(admitted: &Admitted) -> bool {
-        let mut future = std::pin::pin!(admitted.evicted());
+    fn told(permit: &ConnectionPermit) -> bool {
+        let mut future = std::pin::pin!(permit.evicted());
         let waker = std::task::Waker::noop();
         future.as_mut().poll(&mut std::task::Context::from_waker(waker)).is_ready()
     }
@@ -273,11 +273,11 @@ mod tests {
     fn newcomer_outlasts_the_connections_of_a_greedy_principal() {
         let limiter = ConnectionLimiter::new(64, true);
         let greedy = [(); 64].map(|()| limiter.admit().expect("room"));
-        let _requests = greedy.each_ref().map(|admitted| {
+        let _requests = greedy.each_ref().map(|permit| {
             let mut extensions = http::Extensions::new();
-            extensions.insert(admitted.authenticated());
+            extensions.insert(permit.authenticated());
             ConnectionPrincipal::record(&extensions, "guest");
-            admitted.request()
+            permit.request()
         });
         let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
         assert!(!newcomers.iter().any(|newcomer| told(newcomer)));
@@ -289,12 +289,12 @@ mod tests {
     fn evicts_unauthenticated_connections_first() {
         let limiter = ConnectionLimiter::new(3, true);
         let [idle, stranger, streaming] = [(); 3].map(|()| limiter.admit().expect("room"));
-        let authenticate = |admitted: &Admitted| {
+        let authenticate = |permit: &ConnectionPermit| {
             let mut extensions = http::Extensions::new();
-            extensions.insert(admitted.authenticated());
+            extensions.insert(permit.authenticated());
             ConnectionPrincipal::record(&extensions, "ann");
         };
-        let requests = [&idle, &stranger, &streaming].map(Admitted::request);
+        let requests = [&idle, &stranger, &streaming].map(ConnectionPermit::request);
         authenticate(&idle);
         authenticate(&streaming);
         let [request, endless, stream] = requests;
@@ -303,12 +303,12 @@ mod tests {
             limiter.admit().expect("admitted by evicting the unauthenticated connection");
         let all = [&idle, &stranger, &streaming, &newcomer];
         assert_eq!(all.map(|one| told(one)), [false, true, false, false]);
-        assert!(stranger.may_leave() && !streaming.may_leave());
+        assert!(stranger.is_evictable() && !streaming.is_evictable());
         drop((endless, stranger));
         authenticate(&newcomer);
         let busy = newcomer.request();
         let last = limiter.admit().expect("admitted by evicting the idle connection");
-        assert!(told(&idle) && idle.may_leave());
+        assert!(told(&idle) && idle.is_evictable());
         drop((stream, busy, idle, streaming, newcomer, last));
         assert_eq!(limiter.open(), 0);
         assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tonic::Status;
 
-use crate::arrival::{AbortReason, Arrival};
 use crate::budget::{Budget, Charge};
 use crate::connection_limiter::lock;
 use crate::limits::Limits;
+use crate::partial_body::{AbortReason, PartialBody};
 
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -38,8 +38,8 @@ pub(crate) struct Frames<B = Incoming> {
     budget: Budget,
     progress: Progress,
     /// The timer and memory charge of the message that is arriving. `None` between messages.
-    arrival: Option<Arrival>,
-    arrived: Arrived,
+    partial: Option<PartialBody>,
+    arrived: MessageCharge,
     /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
     /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
     is_single: bool,
@@ -51,9 +51,9 @@ pub(crate) struct Frames<B = Incoming> {
 /// The memory reservation of a stream's last complete message, held until the reader polls again or releases it. Clones
 /// share the reservation.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Arrived(Arc<Mutex<Charge>>);
+pub(crate) struct MessageCharge(Arc<Mutex<Charge>>);
 
-impl Arrived {
+impl MessageCharge {
     /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a large message and then
     /// a small message. The large message is still unread then, so the small reservation must not replace its
     /// reservation.
@@ -84,15 +84,15 @@ struct Progress {
 impl<B> Frames<B> {
     /// Wraps the body of a request to the gRPC method at `path`.
     pub(crate) fn new(path: &str, body: B, limits: Limits, budget: Budget) -> Frames<B> {
-        let arrival = Some(Arrival::new(limits.body, budget.clone()));
-        let (progress, arrived) = (Progress::default(), Arrived::default());
+        let partial = Some(PartialBody::new(limits.body, budget.clone()));
+        let (progress, arrived) = (Progress::default(), MessageCharge::default());
         let is_single = takes_one_message(path);
         Frames {
             body,
             limits,
             budget,
             progress,
-            arrival,
+            partial,
             arrived,
             is_single,
             last: None,
@@ -100,7 +100,7 @@ impl<B> Frames<B> {
         }
     }
 
-    pub(crate) fn arrived(&self) -> Arrived {
+    pub(crate) fn arrived(&self) -> MessageCharge {
         self.arrived.clone()
     }
 
@@ -111,15 +111,15 @@ impl<B> Frames<B> {
 
     /// Tracks message boundaries in the received bytes.
     fn follow(&mut self, mut bytes: &[u8]) -> Result<(), Status> {
-        if let Some(arrival) = &mut self.arrival {
-            arrival.received(bytes.len()).map_err(given_up)?;
+        if let Some(partial) = &mut self.partial {
+            partial.received(bytes.len()).map_err(given_up)?;
         }
         while !bytes.is_empty() {
             if self.is_complete() {
                 return Err(Status::invalid_argument("this gRPC method takes only one message"));
             }
-            let new = || Arrival::new(self.limits.body, self.budget.clone());
-            let arrival = self.arrival.get_or_insert_with(new);
+            let new = || PartialBody::new(self.limits.body, self.budget.clone());
+            let partial = self.partial.get_or_insert_with(new);
             let progress = &mut self.progress;
             if progress.filled < PREFIX_BYTES {
                 let part = bytes.len().min(PREFIX_BYTES - progress.filled);
@@ -134,7 +134,7 @@ impl<B> Frames<B> {
                 let length = u32::from_be_bytes(length);
                 progress.missing = u64::from(length);
                 let size = usize::try_from(length).unwrap_or(usize::MAX);
-                arrival.announced(size)?;
+                partial.announced(size)?;
             }
             let progress = &mut self.progress;
             let part = bytes.len().min(usize::try_from(progress.missing).unwrap_or(usize::MAX));
@@ -144,8 +144,9 @@ impl<B> Frames<B> {
                 progress.filled = 0;
                 progress.messages += 1;
                 if !self.is_single {
-                    self.arrived
-                        .hold(self.arrival.take().map(Arrival::into_charge).unwrap_or_default());
+                    self.arrived.hold(
+                        self.partial.take().map(PartialBody::into_charge).unwrap_or_default(),
+                    );
                 }
             }
         }
@@ -187,9 +188,9 @@ where
                     break;
                 }
                 Poll::Pending => {
-                    let Some(arrival) = &mut this.arrival else { return Poll::Pending };
-                    let why = ready!(arrival.poll_given_up(context));
-                    this.arrival = None;
+                    let Some(partial) = &mut this.partial else { return Poll::Pending };
+                    let why = ready!(partial.poll_given_up(context));
+                    this.partial = None;
                     return Poll::Ready(Some(Err(given_up(why).into())));
                 }
             };
@@ -203,9 +204,9 @@ where
             // may not poll again for a long time, so call `poll_given_up` now to let other requests reclaim that
             // memory. Ignore the result: if the memory is reclaimed, a later poll reports the error.
             if this.progress.messages > messages
-                && let Some(arrival) = &mut this.arrival
+                && let Some(partial) = &mut this.partial
             {
-                let _ = arrival.poll_given_up(context);
+                let _ = partial.poll_given_up(context);
             }
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
@@ -307,7 +308,7 @@ mod tests {
         for (parts, is_given_up) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);
             frames.limits.body = Duration::from_secs(600);
-            frames.arrival = Some(Arrival::new(frames.limits.body, frames.budget.clone()));
+            frames.partial = Some(PartialBody::new(frames.limits.body, frames.budget.clone()));
             frames.frame().await.expect("a frame").expect("passes");
             assert!(futures::poll!(frames.frame()).is_pending());
             let mut other = Charge::default();

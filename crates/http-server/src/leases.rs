@@ -14,7 +14,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
-use crate::budget::{Budget, Busy, Charge};
+use crate::budget::{Budget, BudgetExhausted, Charge};
 
 /// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
 /// memory.
@@ -53,7 +53,7 @@ impl Leases {
     ///
     /// # Errors
     /// The memory budget is exhausted.
-    pub fn body(&self, parts: Vec<Bytes>, budget: &Budget) -> Result<Body, Busy> {
+    pub fn body(&self, parts: Vec<Bytes>, budget: &Budget) -> Result<Body, BudgetExhausted> {
         let charge = budget.charge(parts.len() * size_of::<Bytes>())?;
         let bytes = parts.iter().map(Bytes::len).sum();
         let lease = Arc::new(Lease {
@@ -66,7 +66,7 @@ impl Leases {
         take_back(&alive, self.bytes, FAST);
         alive.push(Arc::downgrade(&lease));
         drop(alive);
-        Ok(Body::new(Leased { lease, _charge: charge }))
+        Ok(Body::new(LeaseGuard { lease, _charge: charge }))
     }
 }
 
@@ -91,12 +91,12 @@ fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
     }
 }
 
-struct Leased {
+struct LeaseGuard {
     lease: Arc<Lease>,
     _charge: Charge,
 }
 
-impl HttpBody for Leased {
+impl HttpBody for LeaseGuard {
     type Data = Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 

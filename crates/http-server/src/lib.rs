@@ -9,7 +9,7 @@
 //! | `limits` | every limit, with its reason |
 //! | `open_files` | the share of file descriptors for connections |
 //! | `connection_limiter` | the limit on the number of connections |
-//! | `admitted` | request tracking for one connection |
+//! | `connection_permit` | request tracking for one connection |
 //! | `eviction` | the order in which connections are evicted |
 //! | `shares` | the connections of each principal |
 //! | `connection` | a socket with timeouts |
@@ -18,35 +18,34 @@
 //! | `frame_scanner` | HTTP/2 frame headers, for the two modules above |
 //! | `serve` | the accept loop |
 //! | `body` | reading a request body within limits |
-//! | `arrival` | timeouts and memory of incomplete bodies |
+//! | `partial_body` | timeouts and memory of incomplete bodies |
 //! | `frames` | timeouts and memory of gRPC messages |
 //! | `messages` | reading long-lived gRPC streams |
 //! | `outgoing_messages` | writing long-lived gRPC streams |
 //! | `budget` | memory shared by large requests and responses |
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
-//! | `unread` | the memory limit for unread responses |
+//! | `unread_responses` | the memory limit for unread responses |
 //! | `response_slots` | the limit on concurrent responses per connection |
 //! | `client_semaphores` | limits on the concurrent requests of each client |
-//! | `heavy` | CPU-intensive requests |
+//! | `heavy_work` | CPU-intensive requests |
 //! | `busy_connections` | fair scheduling of busy connections |
 //! | `leases` | responses made of shared chunks |
 //! | `query` | query string parsing |
 //! | `web_pages` | protection against DNS rebinding and cross-site requests |
 //! | `page_flags` | the flags for that protection, and the daemon's host names |
 
-mod admitted;
-mod arrival;
 mod body;
 mod budget;
 mod busy_connections;
 mod client_semaphores;
 mod connection;
 mod connection_limiter;
+mod connection_permit;
 mod control_frames;
 mod eviction;
 mod frame_scanner;
 mod frames;
-mod heavy;
+mod heavy_work;
 mod leases;
 mod limits;
 mod log_toggle;
@@ -55,6 +54,7 @@ mod metered_socket;
 mod open_files;
 mod outgoing_messages;
 mod page_flags;
+mod partial_body;
 mod query;
 mod requests;
 mod response_headers;
@@ -63,23 +63,23 @@ mod serve;
 mod shares;
 mod stalled_bodies;
 mod stream_pacer;
-mod unread;
+mod unread_responses;
 mod web_pages;
 
-pub use body::{BodyRefusal, Received, answer_body, read_body};
-pub use budget::{Budget, Busy, Charge};
+pub use body::{BodyError, BufferedBody, answer_body, read_body};
+pub use budget::{Budget, BudgetExhausted, Charge};
 pub use busy_connections::Priority;
 pub use client_semaphores::ClientSemaphores;
 pub use connection_limiter::ConnectionLimiter;
-pub use heavy::{HeavyWork, for_same_connection};
+pub use heavy_work::{HeavyWork, for_same_connection};
 pub use leases::Leases;
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_toggle::parse_log_toggle;
 pub use messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
-pub use open_files::{Share, connections_beside, open_files_at_start, raise_open_files};
+pub use open_files::{Share, connection_limit_for, open_files_at_start, raise_open_files};
 pub use outgoing_messages::{attach_messages, send_messages};
 pub use page_flags::PageFlags;
 pub use query::{percent_decoded, query_value};
 pub use serve::serve;
-pub use unread::{AnswerMemory, Counted};
-pub use web_pages::{PageRefusal, PageRules};
+pub use unread_responses::{MemoryGuard, ResponseMemory};
+pub use web_pages::{PageError, PageRules};

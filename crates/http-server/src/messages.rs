@@ -15,7 +15,7 @@ use http_body_util::BodyExt;
 use tonic::Status;
 
 use crate::connection_limiter::lock;
-use crate::frames::{Arrived, PREFIX_BYTES};
+use crate::frames::{MessageCharge, PREFIX_BYTES};
 
 /// Size limit of requests that contain little more than names or ids, such as those to the reflection and health
 /// services. tonic reads and decodes them itself.
@@ -23,14 +23,14 @@ pub const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// A request body that was moved into the request's extensions, so that the handler can read the body instead of tonic.
 #[derive(Clone)]
-struct Detached(Arc<Mutex<Body>>);
+struct DetachedBody(Arc<Mutex<Body>>);
 
 /// Middleware that hides the bodies of gRPC methods named `Connect` from tonic. Their handlers read them with
 /// [`Messages`].
 pub async fn detach_messages(mut request: Request) -> Request {
     if request.uri().path().ends_with("/Connect") {
         let body = take(request.body_mut());
-        request.extensions_mut().insert(Detached(Arc::new(Mutex::new(body))));
+        request.extensions_mut().insert(DetachedBody(Arc::new(Mutex::new(body))));
     }
     request
 }
@@ -46,7 +46,7 @@ pub struct Messages {
     part: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,
-    arrived: Arrived,
+    arrived: MessageCharge,
 }
 
 impl Messages {
@@ -55,10 +55,10 @@ impl Messages {
     /// # Errors
     /// The request did not pass through [`detach_messages`].
     pub fn of(extensions: &Extensions, limit_bytes: usize) -> Result<Messages, Status> {
-        let Detached(body) =
+        let DetachedBody(body) =
             extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
         let mut messages = Messages::new(take(&mut *lock(body)), limit_bytes);
-        messages.arrived = extensions.get::<Arrived>().cloned().unwrap_or_default();
+        messages.arrived = extensions.get::<MessageCharge>().cloned().unwrap_or_default();
         Ok(messages)
     }
 
@@ -75,7 +75,7 @@ impl Messages {
             received: Bytes::new(),
             part: Vec::new(),
             length: None,
-            arrived: Arrived::default(),
+            arrived: MessageCharge::default(),
         }
     }
 

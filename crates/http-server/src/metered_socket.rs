@@ -13,8 +13,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::admitted::Admitted;
-use crate::unread::{ConnectionMemory, Counted};
+use crate::connection_permit::ConnectionPermit;
+use crate::unread_responses::{ConnectionMemory, MemoryGuard};
 
 /// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
 /// few small requests therefore count as zero.
@@ -23,37 +23,37 @@ const STEP: usize = 16 * 1024;
 #[derive(Debug)]
 pub(crate) struct MeteredSocket {
     stream: TcpStream,
-    admitted: Arc<Admitted>,
+    permit: Arc<ConnectionPermit>,
     memory: Arc<ConnectionMemory>,
     /// Bytes received since the connection was last idle.
     received: usize,
     /// The connection's request count when `received` was last reset. If the count has grown and no request is in
     /// progress, the connection has become idle again, and `received` is reset.
     requests: u64,
-    counted: Option<Counted>,
+    counted: Option<MemoryGuard>,
 }
 
 impl MeteredSocket {
     pub(crate) fn new(
         stream: TcpStream,
-        admitted: Arc<Admitted>,
+        permit: Arc<ConnectionPermit>,
         memory: Arc<ConnectionMemory>,
     ) -> Self {
-        Self { stream, admitted, memory, received: 0, requests: 0, counted: None }
+        Self { stream, permit, memory, received: 0, requests: 0, counted: None }
     }
 
     fn count(&mut self, new: usize) {
-        if !self.admitted.is_unauthenticated() {
+        if !self.permit.is_unauthenticated() {
             self.counted = None;
             return;
         }
-        let requests = self.admitted.requests();
-        if requests != self.requests && !self.admitted.is_busy() {
+        let requests = self.permit.requests();
+        if requests != self.requests && !self.permit.is_busy() {
             (self.requests, self.received) = (requests, 0);
         }
         self.received = self.received.saturating_add(new);
         let bytes = self.received - self.received % STEP;
-        if bytes != self.counted.as_ref().map_or(0, Counted::bytes) {
+        if bytes != self.counted.as_ref().map_or(0, MemoryGuard::bytes) {
             self.counted = (bytes > 0).then(|| self.memory.count(bytes));
         }
     }
@@ -115,7 +115,7 @@ mod tests {
 
     use super::*;
     use crate::connection_limiter::ConnectionLimiter;
-    use crate::unread::Unread;
+    use crate::unread_responses::UnreadResponses;
 
     /// Regression test: thousands of unfinished TLS handshakes took memory faster than the server freed it by closing
     /// their connections.
@@ -125,9 +125,9 @@ mod tests {
         let address = listener.local_addr().expect("known");
         let mut peer = TcpStream::connect(address).await.expect("connects");
         let (stream, _) = listener.accept().await.expect("accepts");
-        let unread = Unread::new(10 * STEP);
-        let admitted = ConnectionLimiter::new(8, true).admit().expect("room");
-        let mut socket = MeteredSocket::new(stream, admitted, unread.connection());
+        let unread = UnreadResponses::new(10 * STEP);
+        let permit = ConnectionLimiter::new(8, true).admit().expect("room");
+        let mut socket = MeteredSocket::new(stream, permit, unread.connection());
         let _closing = unread.connection().count(15 * STEP);
         let mut half = vec![0; STEP / 2];
         peer.write_all(&vec![1; STEP]).await.expect("sends");

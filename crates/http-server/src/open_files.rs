@@ -48,7 +48,7 @@ pub enum Share {
 
 /// Returns the connection limit for a given open file limit. The remaining descriptors are reserved, so that
 /// the daemon can still open files during a connection flood.
-pub fn connections_beside(open_files: u64, share: Share) -> usize {
+pub fn connection_limit_for(open_files: u64, share: Share) -> usize {
     let connections = match share {
         Share::Most => open_files / 4 * 3,
         Share::Half => open_files / 2,
@@ -64,12 +64,12 @@ mod tests {
     fn reserves_descriptors_for_daemon() {
         for open_files in [64, 1024, 20_000, 1_048_576] {
             for share in [Share::Most, Share::Half] {
-                let connections = connections_beside(open_files, share) as u64;
+                let connections = connection_limit_for(open_files, share) as u64;
                 assert!((FEWEST..=MOST).contains(&connections));
                 assert!(connections <= open_files * 3 / 4, "{open_files}");
             }
         }
-        assert_eq!(connections_beside(20_000, Share::Half), 10_000);
+        assert_eq!(connection_limit_for(20_000, Share::Half), 10_000);
     }
 
     #[test]

@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// The real body of a streaming response. It is stored in the response's extensions to bypass tonic's encoder. The
 /// `attach_messages` middleware later makes it the response's body.
 #[derive(Clone)]
-struct Attached(Arc<Mutex<Body>>);
+struct AttachedBody(Arc<Mutex<Body>>);
 
 /// Returns the response of a gRPC method that sends `messages`. The router must have the middleware
 /// [`attach_messages`].
@@ -36,13 +36,13 @@ pub fn send_messages<M: Message + 'static>(
 ) -> tonic::Response<BoxStream<'static, Result<M, Status>>> {
     let body = Body::new(Outgoing { messages: Some(messages.boxed()), status: None });
     let mut response = tonic::Response::new(futures::stream::empty::<Result<M, Status>>().boxed());
-    response.extensions_mut().insert(Attached(Arc::new(Mutex::new(body))));
+    response.extensions_mut().insert(AttachedBody(Arc::new(Mutex::new(body))));
     response
 }
 
 /// Middleware that replaces the empty body of a response of [`send_messages`] with the messages.
 pub async fn attach_messages(mut response: Response) -> Response {
-    if let Some(Attached(body)) = response.extensions_mut().remove::<Attached>() {
+    if let Some(AttachedBody(body)) = response.extensions_mut().remove::<AttachedBody>() {
         *response.body_mut() = take(&mut *lock(&body));
     }
     response

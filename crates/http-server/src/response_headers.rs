@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 
-use crate::unread::{ConnectionMemory, Counted};
+use crate::unread_responses::{ConnectionMemory, MemoryGuard};
 
 /// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of headers by default.
 const GRPC_MESSAGE_BYTES_MAX: usize = 4096;
@@ -16,7 +16,7 @@ const FREE_VALUE_BYTES: usize = 512;
 /// A header value that counts towards the memory of its connection until it has been sent.
 struct CountedValue {
     bytes: Vec<u8>,
-    _memory: Counted,
+    _memory: MemoryGuard,
 }
 
 impl AsRef<[u8]> for CountedValue {
@@ -62,7 +62,7 @@ mod tests {
     use tonic::Status;
 
     use super::*;
-    use crate::unread::Unread;
+    use crate::unread_responses::UnreadResponses;
 
     fn headers_of(message: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn truncates_grpc_message_between_characters() {
-        let memory = Unread::new(1 << 20).connection();
+        let memory = UnreadResponses::new(1 << 20).connection();
         for shift in 0..9 {
             let message = "x".repeat(shift) + &"€".repeat(10_000);
             let mut headers = headers_of(&message);
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn unsent_headers_count_towards_connection() {
-        let memory = Unread::new(10_000).connection();
+        let memory = UnreadResponses::new(10_000).connection();
         let limited = || {
             let mut headers = headers_of(&"x".repeat(1000));
             limit_headers(&mut headers, &memory);

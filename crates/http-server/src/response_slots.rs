@@ -49,8 +49,14 @@ impl ResponseSlots {
         let (slots, slot) = (PollSemaphore::new(self.0), Arc::new(Slot::new()));
         let of_body = Arc::downgrade(&slot);
         let is_single = takes_one_message(request.uri().path());
-        let arriving =
-            |body| Arriving { body, has_ended: false, is_single, last: None, slots, slot: of_body };
+        let arriving = |body| SlotGatedBody {
+            body,
+            has_ended: false,
+            is_single,
+            last: None,
+            slots,
+            slot: of_body,
+        };
         let answer = answer(request.map(|body| Body::new(arriving(body)))).await;
         drop(slot);
         answer
@@ -59,7 +65,7 @@ impl ResponseSlots {
 
 /// A request body that delays its end until the request has a slot, which is a semaphore permit to prepare a response.
 /// A handler that reads the whole body therefore waits while its connection prepares too many responses.
-struct Arriving {
+struct SlotGatedBody {
     body: Body,
     has_ended: bool,
     /// True if the body is a single gRPC message. Its last frame is then held back until the request has a permit to
@@ -73,7 +79,7 @@ struct Arriving {
     slot: Weak<Slot>,
 }
 
-impl HttpBody for Arriving {
+impl HttpBody for SlotGatedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -19,13 +19,13 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
-use crate::admitted::{Admitted, Busy};
 use crate::budget::Budget;
 use crate::busy_connections::{Priority, share_threads};
-use crate::connection::{Connection, Wire};
+use crate::connection::{ClientStream, Connection};
 use crate::connection_limiter::ConnectionLimiter;
+use crate::connection_permit::{BusyGuard, ConnectionPermit};
 use crate::frames::{Frames, is_grpc_path};
-use crate::heavy;
+use crate::heavy_work;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
     PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS,
@@ -34,8 +34,9 @@ use crate::metered_socket::MeteredSocket;
 use crate::requests::{NewRequests, with_requests};
 use crate::response_headers::limit_headers;
 use crate::response_slots::ResponseSlots;
-use crate::unread::{
-    ANSWERING_BYTES, AnswerMemory, ConnectionMemory, Counted, Piece, STREAM_BYTES, Unread,
+use crate::unread_responses::{
+    ANSWERING_BYTES, ConnectionMemory, MemoryGuard, ResponseMemory, STREAM_BYTES, UnreadResponses,
+    UnsentChunk,
 };
 use crate::web_pages::PageRules;
 
@@ -62,7 +63,7 @@ pub async fn serve(
     acceptor: Option<Acceptor>,
     pages: PageRules,
 ) -> Infallible {
-    let unread = Unread::new(limits.unread);
+    let unread = UnreadResponses::new(limits.unread);
     // Dropping the set aborts its tasks.
     let mut connections = tokio::task::JoinSet::new();
     let mut has_failed = false;
@@ -75,7 +76,7 @@ pub async fn serve(
         let stream = match accepted {
             Ok((stream, _)) => stream,
             // The peer disconnected before it was accepted.
-            Err(error) if is_the_peers(&error) => continue,
+            Err(error) if is_peer_error(&error) => continue,
             Err(error) => {
                 // The process has probably run out of file descriptors. Close a connection to free a descriptor; new
                 // connections wait in the listen backlog meanwhile. Then sleep to avoid a busy loop, because the kernel
@@ -93,7 +94,7 @@ pub async fn serve(
             }
         };
         has_failed = false;
-        let Some(admitted) = limiter.admit() else {
+        let Some(permit) = limiter.admit() else {
             // Tell the peer that the connection limit is reached (503). This is best effort: the response is dropped if
             // the socket cannot take it without waiting.
             let _ = stream.try_write(FULL);
@@ -103,13 +104,13 @@ pub async fn serve(
             tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
         let (unread, priority) = (unread.connection(), Priority::default());
-        let mut served = Served {
+        let mut served = ConnectionService {
             router: router.clone(),
             limits,
-            admitted: Arc::clone(&admitted),
+            permit: Arc::clone(&permit),
             budget: budget.clone(),
             unread: Arc::clone(&unread),
-            heavy: heavy::Connection::new(admitted.authenticated()),
+            heavy: heavy_work::Connection::new(permit.authenticated()),
             slots: ResponseSlots::new(),
             priority: priority.clone(),
             certified: CertificateIdentity::default(),
@@ -120,37 +121,39 @@ pub async fn serve(
         let acceptor = acceptor.clone();
         connections.spawn(async move {
             let metered =
-                |stream| MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&unread));
+                |stream| MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&unread));
             // Box the handshake, so that its memory is freed when it ends.
             let handshake = Box::pin(encrypted(acceptor, stream, metered, limits));
             // No request has arrived yet, so cancelling the handshake loses nothing.
             let encrypted = tokio::select! {
                 encrypted = share_threads(handshake, priority.clone()) => encrypted,
-                () = admitted.evicted() => return,
+                () = permit.evicted() => return,
                 () = unread.too_much() => return,
             };
             let stream = match encrypted {
                 Ok((stream, certified)) => {
                     served.certified = certified;
-                    served.is_encrypted = matches!(stream, Wire::Right(_));
+                    served.is_encrypted = matches!(stream, ClientStream::Right(_));
                     stream
                 }
                 Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
             let connection =
-                Connection::new(stream, limits, Arc::clone(&admitted), Arc::clone(&unread));
+                Connection::new(stream, limits, Arc::clone(&permit), Arc::clone(&unread));
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway(&request));
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
                 // only this small outer future.
-                async move { Box::pin(Served::clone(&served).answer(request, underway)).await }
+                async move {
+                    Box::pin(ConnectionService::clone(&served).answer(request, underway)).await
+                }
             });
             let requests = NewRequests::default();
             let builder = builder(limits.peer, requests.clone());
             // Box the connection, so that `with_requests` owns it and can drop it.
             let serving = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
-            let is_unauthenticated = || admitted.is_unauthenticated();
+            let is_unauthenticated = || permit.is_unauthenticated();
             let serving = pin!(with_requests(serving, requests, is_unauthenticated));
             let mut serving = pin!(share_threads(serving, priority));
             loop {
@@ -163,9 +166,9 @@ pub async fn serve(
                         return;
                     }
                     () = unread.too_much() => return,
-                    () = admitted.over_share() => return,
-                    () = admitted.evicted() => {
-                        if admitted.may_leave() {
+                    () = permit.over_share() => return,
+                    () = permit.evicted() => {
+                        if permit.is_evictable() {
                             tracing::debug!(
                                 "closed an idle or unauthenticated connection to make room for a \
                                  new connection"
@@ -185,14 +188,14 @@ async fn encrypted(
     stream: TcpStream,
     metered: impl FnOnce(TcpStream) -> MeteredSocket,
     limits: Limits,
-) -> io::Result<(Wire, CertificateIdentity)> {
+) -> io::Result<(ClientStream, CertificateIdentity)> {
     let Some(acceptor) = acceptor else {
-        return Ok((Wire::Left(metered(stream)), CertificateIdentity::default()));
+        return Ok((ClientStream::Left(metered(stream)), CertificateIdentity::default()));
     };
     tokio::time::timeout(limits.head, acceptor.accept(stream, metered)).await?
 }
 
-fn is_the_peers(error: &io::Error) -> bool {
+fn is_peer_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted
@@ -241,13 +244,13 @@ fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
 
 /// The request handler of one connection.
 #[derive(Debug, Clone)]
-struct Served {
+struct ConnectionService {
     router: Router,
     limits: Limits,
-    admitted: Arc<Admitted>,
+    permit: Arc<ConnectionPermit>,
     budget: Budget,
     unread: Arc<ConnectionMemory>,
-    heavy: heavy::Connection,
+    heavy: heavy_work::Connection,
     slots: ResponseSlots,
     priority: Priority,
     certified: CertificateIdentity,
@@ -258,28 +261,28 @@ struct Served {
 
 /// Resources that a request holds until its response is sent or aborted.
 struct RequestGuard {
-    _busy: Busy,
+    _busy: BusyGuard,
     /// Counts the HTTP/2 stream's own overhead against the connection's memory. Otherwise a peer could exhaust memory
     /// by opening many streams and reading no response.
-    _stream: Counted,
+    _stream: MemoryGuard,
 }
 
-impl Served {
+impl ConnectionService {
     fn underway(&self, request: &Request<Incoming>) -> RequestGuard {
         let is_standard_service = request.uri().path().starts_with("/grpc.");
         let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
-        RequestGuard { _busy: self.admitted.request(), _stream: self.unread.count(bytes) }
+        RequestGuard { _busy: self.permit.request(), _stream: self.unread.count(bytes) }
     }
 
     async fn answer(
         self,
         mut request: Request<Incoming>,
         underway: RequestGuard,
-    ) -> Result<Response<Answer>, Infallible> {
+    ) -> Result<Response<ResponseBody>, Infallible> {
         let _answering = self.unread.count(ANSWERING_BYTES);
-        request.extensions_mut().insert(self.admitted.authenticated());
+        request.extensions_mut().insert(self.permit.authenticated());
         request.extensions_mut().insert(self.priority);
-        request.extensions_mut().insert(AnswerMemory(Arc::clone(&self.unread)));
+        request.extensions_mut().insert(ResponseMemory(Arc::clone(&self.unread)));
         if let Some(principal) = self.certified.principal {
             request.extensions_mut().insert(principal);
         }
@@ -306,7 +309,7 @@ impl Served {
                 self.heavy.answering(answer).await?
             }
             Err(refusal) => {
-                self.admitted.limiter().report_refusal(&refusal);
+                self.permit.limiter().report_refusal(&refusal);
                 let answer = refusal.answer(request.headers());
                 discard(request.into_body()).await;
                 answer
@@ -314,25 +317,25 @@ impl Served {
         };
         let unread = self.unread;
         limit_headers(response.headers_mut(), &unread);
-        Ok(response.map(|body| Answer { body, is_grpc: grpc, unread, _underway: underway }))
+        Ok(response.map(|body| ResponseBody { body, is_grpc: grpc, unread, _underway: underway }))
     }
 }
 
-struct Answer {
+struct ResponseBody {
     body: Body,
     is_grpc: bool,
     unread: Arc<ConnectionMemory>,
     _underway: RequestGuard,
 }
 
-impl HttpBody for Answer {
-    type Data = Piece;
+impl HttpBody for ResponseBody {
+    type Data = UnsentChunk;
     type Error = axum::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<UnsentChunk>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other
         // chunks may be shared between responses, or belong to a response whose memory is already reserved in the

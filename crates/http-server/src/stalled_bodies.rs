@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use crate::budget::Charge;
 use crate::connection_limiter::lock;
 
-/// Time after which a body that has not delivered its next [`PART`](crate::arrival::PART) counts as stalled and can
-/// be aborted. A body that arrives at 1 MiB per second or faster never stalls.
+/// Time after which a body that has not delivered its next [`PART`](crate::partial_body::PART) counts as stalled and
+/// can be aborted. A body that arrives at 1 MiB per second or faster never stalls.
 const STALLED: Duration = Duration::from_millis(250);
 
 /// The memory reservations of all request bodies that are waiting for data. Other requests may reclaim this memory.
 /// Shared by all clones.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Lent {
+pub(crate) struct Loans {
     table: Arc<Mutex<Table>>,
 }
 
@@ -34,7 +34,7 @@ struct Table {
 /// ties.
 type Key = (Instant, u64);
 
-impl Lent {
+impl Loans {
     /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         let mut table = self.table();
@@ -86,7 +86,7 @@ impl Lent {
 /// A handle to the memory reservation of a body that is waiting for data. Other requests can reclaim that memory.
 #[derive(Debug)]
 pub(crate) struct Loan {
-    lent: Lent,
+    lent: Loans,
     key: Key,
 }
 

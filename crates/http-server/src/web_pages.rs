@@ -34,7 +34,7 @@ pub struct PageRules {
 
 /// Reason why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PageRefusal {
+pub enum PageError {
     #[error("the request has several `Host` headers; send only one")]
     SeveralHosts,
     #[error("the request's `Host` is not a host name or address with an optional port")]
@@ -71,7 +71,7 @@ impl PageRules {
     ///
     /// # Errors
     /// A web page of another site may have sent the request.
-    pub fn check<B>(&self, request: &Request<B>, is_encrypted: bool) -> Result<(), PageRefusal> {
+    pub fn check<B>(&self, request: &Request<B>, is_encrypted: bool) -> Result<(), PageError> {
         let headers = request.headers();
         let host = host(headers)?;
         // HTTP/2 sends the host name in `:authority`, which becomes part of the request's URI. HTTP/1.1 may send the
@@ -82,11 +82,11 @@ impl PageRules {
             // name would make the response too large for the socket buffers. A peer that does not read could then keep
             // that response, and its next request, in the server's memory.
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
-            return Err(PageRefusal::UnknownHost(name));
+            return Err(PageError::UnknownHost(name));
         }
         let is_script = query_value(request.uri().query(), "jsonp").is_some();
         if is_script && !self.jsonp {
-            return Err(PageRefusal::Jsonp);
+            return Err(PageError::Jsonp);
         }
         let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
             // `none` means that the user entered the URL, or that the browser prefetches it. The user may also have
@@ -117,7 +117,7 @@ impl PageRules {
         if is_own || (is_read && (is_link || is_script)) {
             Ok(())
         } else {
-            Err(PageRefusal::OtherSite)
+            Err(PageError::OtherSite)
         }
     }
 
@@ -153,17 +153,17 @@ fn is_browser(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the `Host` header, unless it is missing or empty.
-fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageRefusal> {
+fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageError> {
     let mut values = headers.get_all(header::HOST).iter();
     let (value, second) = (values.next(), values.next());
     if second.is_some() {
-        return Err(PageRefusal::SeveralHosts);
+        return Err(PageError::SeveralHosts);
     }
     let value = value.filter(|value| !value.is_empty());
     value
         .map(|value| Authority::try_from(value.as_bytes()))
         .transpose()
-        .map_err(|_| PageRefusal::MalformedHost)
+        .map_err(|_| PageError::MalformedHost)
 }
 
 /// Returns whether `Origin`, such as `http://localhost:5050`, names the host and port that the request was sent to.
@@ -178,11 +178,11 @@ fn is_same_origin(origin: &str, asked: &Authority) -> bool {
     from.host().eq_ignore_ascii_case(asked.host()) && port(from) == port(asked)
 }
 
-impl PageRefusal {
+impl PageError {
     /// Returns the error response for this refusal. `asked` holds the request's headers.
     pub(crate) fn answer(&self, asked: &HeaderMap) -> Response {
         let code = match self {
-            PageRefusal::SeveralHosts | PageRefusal::MalformedHost => StatusCode::BAD_REQUEST,
+            PageError::SeveralHosts | PageError::MalformedHost => StatusCode::BAD_REQUEST,
             _ => StatusCode::FORBIDDEN,
         };
         match is_grpc(asked) {
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     /// Checks a request (`METHOD URI`, then one header per line) for a server named `m1.example.org`.
-    fn decide(request: &str, jsonp: bool, is_encrypted: bool) -> Result<(), PageRefusal> {
+    fn decide(request: &str, jsonp: bool, is_encrypted: bool) -> Result<(), PageError> {
         let mut lines = request.lines();
         let (method, uri) = lines.next().and_then(|line| line.split_once(' ')).expect("a request");
         let mut built = Request::builder().method(method).uri(uri);
@@ -208,8 +208,8 @@ mod tests {
         rules.check(&built.body(()).expect("a request"), is_encrypted)
     }
 
-    fn unknown(host: &str) -> Result<(), PageRefusal> {
-        Err(PageRefusal::UnknownHost(host.to_owned()))
+    fn unknown(host: &str) -> Result<(), PageError> {
+        Err(PageError::UnknownHost(host.to_owned()))
     }
 
     #[test]
@@ -229,8 +229,8 @@ mod tests {
             ("GET /state\nHost: 127.0.0.1.evil.example", unknown("127.0.0.1.evil.example")),
             (long.as_str(), unknown(&"a".repeat(NAME_CHARACTERS_MAX))),
             ("GET /state\nHost: m1", unknown("m1")),
-            ("GET /state\nHost: localhost\nHost: localhost", Err(PageRefusal::SeveralHosts)),
-            ("GET /state\nHost: a b", Err(PageRefusal::MalformedHost)),
+            ("GET /state\nHost: localhost\nHost: localhost", Err(PageError::SeveralHosts)),
+            ("GET /state\nHost: a b", Err(PageError::MalformedHost)),
             // HTTP/2 requests, which name the host in the URI, with and without an additional `Host` header.
             ("POST http://m1.example.org:5050/mezzo.v1.master.Operator/Invoke", Ok(())),
             ("POST http://evil.example/api/v1", unknown("evil.example")),
@@ -241,7 +241,7 @@ mod tests {
         }
         assert_eq!(decide("GET /state\nHost: other.example.org", false, true), Ok(()));
         let several = decide("GET /state\nHost: a\nHost: a", false, true);
-        assert_eq!(several, Err(PageRefusal::SeveralHosts));
+        assert_eq!(several, Err(PageError::SeveralHosts));
     }
 
     #[test]
@@ -265,7 +265,7 @@ mod tests {
         ] {
             for method in ["GET", "POST"] {
                 let request = format!("{method} /quota\n{host}\n{headers}");
-                let expected = if is_answered { Ok(()) } else { Err(PageRefusal::OtherSite) };
+                let expected = if is_answered { Ok(()) } else { Err(PageError::OtherSite) };
                 assert_eq!(decide(&request, false, false), expected, "{request}");
                 assert_eq!(decide(&request, false, true), expected, "{request}");
             }
@@ -281,16 +281,13 @@ mod tests {
         // nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the request from curl's.
         let toggle = "GET /master/logging/toggle?level=1\nHost: 10.0.0.1\nUser-Agent: ";
         let image = format!("{toggle}Mozilla/5.0 (X11)");
-        assert_eq!(decide(&image, false, false), Err(PageRefusal::OtherSite));
+        assert_eq!(decide(&image, false, false), Err(PageError::OtherSite));
         assert_eq!(decide(&format!("{toggle}curl/8.0"), false, false), Ok(()));
         let prefetch = format!("{image}\nSec-Fetch-Site: none\nSec-Purpose: prefetch");
-        assert_eq!(decide(&prefetch, false, false), Err(PageRefusal::OtherSite));
+        assert_eq!(decide(&prefetch, false, false), Err(PageError::OtherSite));
         let port_left_out = "POST /quota\nHost: m1.example.org\nOrigin: https://m1.example.org:443";
         assert_eq!(decide(port_left_out, false, true), Ok(()));
-        assert_eq!(
-            decide("POST /quota\nOrigin: http://a", false, true),
-            Err(PageRefusal::OtherSite)
-        );
+        assert_eq!(decide("POST /quota\nOrigin: http://a", false, true), Err(PageError::OtherSite));
     }
 
     #[test]
@@ -315,7 +312,7 @@ mod tests {
         for host in ["0.0.0.0", "[::]", "[::ffff:7f00:1]", "[::ffff:0:0]"] {
             let request = format!("GET /files/browse?path=p\nHost: {host}:5051\nUser-Agent: ");
             let browser = decide(&format!("{request}Mozilla/5.0"), false, false);
-            assert_eq!(browser, Err(PageRefusal::OtherSite), "{host}");
+            assert_eq!(browser, Err(PageError::OtherSite), "{host}");
             assert_eq!(decide(&format!("{request}curl/8.0"), false, false), Ok(()), "{host}");
         }
     }
@@ -323,17 +320,17 @@ mod tests {
     #[test]
     fn allows_cross_site_jsonp_only_if_enabled() {
         let script = "GET /state?jsonp=f\nHost: localhost\nSec-Fetch-Site: cross-site";
-        assert_eq!(decide(script, false, false), Err(PageRefusal::Jsonp));
+        assert_eq!(decide(script, false, false), Err(PageError::Jsonp));
         assert_eq!(decide(script, true, false), Ok(()));
         let plain = "GET /state\nHost: localhost\nSec-Fetch-Site: cross-site";
-        assert_eq!(decide(plain, true, false), Err(PageRefusal::OtherSite));
+        assert_eq!(decide(plain, true, false), Err(PageError::OtherSite));
         let post = "POST /quota?jsonp=f\nHost: localhost\nSec-Fetch-Site: cross-site";
-        assert_eq!(decide(post, true, false), Err(PageRefusal::OtherSite));
+        assert_eq!(decide(post, true, false), Err(PageError::OtherSite));
     }
 
     #[test]
     fn names_the_flag_that_allows_a_host() {
-        let refusal = PageRefusal::UnknownHost("mesos.example".to_owned());
+        let refusal = PageError::UnknownHost("mesos.example".to_owned());
         assert!(refusal.to_string().contains("--allowed-hosts=mesos.example"), "{refusal}");
         let asked =
             HeaderMap::from_iter([(header::CONTENT_TYPE, "application/grpc".parse().unwrap())]);

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first bytes of a 512-byte TLS handshake record.
 const BEGINNING: &[u8] = &[22, 3, 1, 2, 0, 1];
 
@@ -41,7 +41,7 @@ async fn stalled_handshake_times_out() {
     for said in [BEGINNING, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(said).await.unwrap();
-        let ended = timeout(PATIENCE, stream.read(&mut [0; 64])).await.expect("it is closed");
+        let ended = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64])).await.expect("it is closed");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 }

@@ -16,10 +16,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const PIECE: usize = 64 * 1024;
 /// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
-const ON_THE_WAY: usize = 12 * 1024 * 1024;
+const BUFFERED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 /// `SHORT` is the size of a response that is too small to count against the memory budget. `UNREAD` is the server's
 /// limit for the total size of unread responses.
@@ -55,7 +55,7 @@ impl Server {
         let router = router.route("/upload", post(upload));
         let router = router.route("/mezzo.v1.Test/Upload", post(upload));
         let limiter = ConnectionLimiter::new(32, false);
-        let limits = Limits { peer, unread: UNREAD, head: 10 * PATIENCE, ..Limits::new(32) };
+        let limits = Limits { peer, unread: UNREAD, head: 10 * TEST_TIMEOUT, ..Limits::new(32) };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
         tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
         Server { address, made, limiter }
@@ -72,7 +72,7 @@ impl Server {
     }
 
     async fn await_end_of_all(&self) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TEST_TIMEOUT;
         while self.limiter.open() > 0 {
             assert!(Instant::now() < end, "{} connections are open", self.limiter.open());
             sleep(Duration::from_millis(5)).await;
@@ -82,7 +82,7 @@ impl Server {
     async fn check_others(&self) {
         let mut other = self.ask(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
         let mut said = String::new();
-        timeout(PATIENCE, other.read_to_string(&mut said)).await.unwrap().unwrap();
+        timeout(TEST_TIMEOUT, other.read_to_string(&mut said)).await.unwrap().unwrap();
         assert!(said.ends_with("here"), "{said}");
     }
 }
@@ -95,7 +95,7 @@ async fn disconnects_non_reading_peer_after_bounded_output() {
     server.check_others().await;
     server.await_end_of_all().await;
     let made = server.made();
-    assert!((PIECE..2 * ON_THE_WAY).contains(&made), "{made} bytes were made");
+    assert!((PIECE..2 * BUFFERED_BYTES_MAX).contains(&made), "{made} bytes were made");
     server.check_others().await;
     assert_eq!(server.made(), made, "nothing is produced for disconnected peers");
     drop(lazy);
@@ -117,7 +117,7 @@ fn http2_get(stream: u32, path: &str) -> Vec<u8> {
 #[tokio::test]
 async fn a_peer_with_many_unread_answers_loses_its_connection() {
     // Use a very long peer timeout, so that only the limit on unread responses can close the connection.
-    let server = Server::start(10 * PATIENCE).await;
+    let server = Server::start(10 * TEST_TIMEOUT).await;
     let ask = |count: u32| {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));
         [CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()
@@ -128,13 +128,13 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
         let mut buffer = vec![0; PIECE];
         while greedy.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
     };
-    timeout(PATIENCE, read).await.expect("the connection is closed");
+    timeout(TEST_TIMEOUT, read).await.expect("the connection is closed");
     server.check_others().await;
     // The connection with few unread responses is still open and answers a ping.
     modest.write_all(b"\0\0\x08\x06\0\0\0\0\0unread!!").await.unwrap();
     let mut answers = Vec::new();
     while !answers.windows(8).any(|window| window == b"unread!!") {
-        let length = timeout(PATIENCE, modest.read_buf(&mut answers)).await.unwrap().unwrap();
+        let length = timeout(TEST_TIMEOUT, modest.read_buf(&mut answers)).await.unwrap().unwrap();
         assert!(length > 0, "closed");
     }
 }
@@ -142,7 +142,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
 /// Regression test: 8000 incomplete requests took 1.3 GB on a master.
 #[tokio::test]
 async fn peers_with_large_incomplete_requests_lose_their_connections() {
-    let server = Server::start(10 * PATIENCE).await;
+    let server = Server::start(10 * TEST_TIMEOUT).await;
     let mut modest = server.ask(b"GET / HTTP/1.1\r\nHost: x\r\n").await;
     let head = format!("GET / HTTP/1.1\r\nHost: x\r\nLarge: {}", "x".repeat(200_000));
     let mut greedy = Vec::new();
@@ -153,12 +153,12 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
     let mut ends: FuturesUnordered<_> =
         greedy.iter_mut().zip(&mut buffers).map(|(stream, buffer)| stream.read(buffer)).collect();
     for _ in 0..24 - UNREAD / head.len() {
-        let end = timeout(PATIENCE, ends.next()).await.expect("the connection is closed");
+        let end = timeout(TEST_TIMEOUT, ends.next()).await.expect("the connection is closed");
         assert!(matches!(end, Some(Ok(0) | Err(_))), "{end:?}");
     }
     modest.write_all(b"Connection: close\r\n\r\n").await.unwrap();
     let mut answer = String::new();
-    timeout(PATIENCE, modest.read_to_string(&mut answer)).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, modest.read_to_string(&mut answer)).await.unwrap().unwrap();
     assert!(answer.ends_with("here"), "{answer}");
 }
 
@@ -166,21 +166,21 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
 /// master's memory.
 #[tokio::test]
 async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
-    let server = Server::start(10 * PATIENCE).await;
+    let server = Server::start(10 * TEST_TIMEOUT).await;
     let requests = (0..1000).flat_map(|number| http2_get(2 * number + 1, "/"));
     let mut greedy = server.ask(&[CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()).await;
     let read = async {
         let mut buffer = vec![0; PIECE];
         while greedy.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
     };
-    timeout(PATIENCE, read).await.expect("the connection is closed");
+    timeout(TEST_TIMEOUT, read).await.expect("the connection is closed");
     server.check_others().await;
 }
 
 /// Regression test: a hundred stalled uploads blocked all other requests of the connection.
 #[tokio::test]
 async fn stalled_uploads_do_not_block_other_requests() {
-    let server = Server::start(10 * PATIENCE).await;
+    let server = Server::start(10 * TEST_TIMEOUT).await;
     let upload = |stream: u32| {
         let mut request = http2_get(stream, "/upload");
         // Turn the GET request into a POST request whose body is still to come: clear the frame's END_STREAM flag (byte
@@ -195,7 +195,7 @@ async fn stalled_uploads_do_not_block_other_requests() {
     let mut stream = server.ask(&requests).await;
     let mut answers = Vec::new();
     while !answers.windows(15).any(|window| window == b"5 bytes arrived") {
-        let length = timeout(PATIENCE, stream.read_buf(&mut answers)).await.unwrap().unwrap();
+        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut answers)).await.unwrap().unwrap();
         assert!(length > 0, "closed");
     }
 }
@@ -204,7 +204,7 @@ async fn stalled_uploads_do_not_block_other_requests() {
 /// WINDOW_UPDATE, so the server must stop producing the endless response once its send buffer is full.
 #[tokio::test]
 async fn an_http2_stream_without_a_window_costs_one_buffer() {
-    let server = Server::start(PATIENCE).await;
+    let server = Server::start(TEST_TIMEOUT).await;
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
     let mut peer = server.ask(&request).await;
@@ -213,7 +213,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let mut taken = 0;
     let mut buffer = vec![0; PIECE];
     while taken < 65_535 {
-        let length = timeout(PATIENCE, peer.read(&mut buffer)).await.unwrap().unwrap();
+        let length = timeout(TEST_TIMEOUT, peer.read(&mut buffer)).await.unwrap().unwrap();
         assert!(length > 0, "closed after {taken} bytes");
         taken += length;
     }
@@ -227,12 +227,12 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
 /// Regression test: without the `Content-Type` of gRPC, a message had no time limit and no share of the memory budget.
 #[tokio::test]
 async fn limits_grpc_messages_with_any_content_type() {
-    let server = Server::start(PATIENCE).await;
+    let server = Server::start(TEST_TIMEOUT).await;
     // The body announces a message of 16 MiB.
     let request = b"POST /mezzo.v1.Test/Upload HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
         Content-Type: text/plain\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0";
     let mut client = server.ask(request).await;
     let mut answer = String::new();
-    timeout(PATIENCE, client.read_to_string(&mut answer)).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, client.read_to_string(&mut answer)).await.unwrap().unwrap();
     assert!(answer.contains("the server is busy"), "{answer}");
 }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECTIONS: usize = 8;
 
 /// Requests a path and returns the connection once the first bytes of the body have arrived.
@@ -28,7 +28,7 @@ async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
     while !String::from_utf8_lossy(&answer).contains("begun") {
-        let length = timeout(PATIENCE, stream.read_buf(&mut answer)).await.unwrap().unwrap();
+        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut answer)).await.unwrap().unwrap();
         assert!(length > 0, "closed: {}", String::from_utf8_lossy(&answer));
     }
     stream
@@ -55,13 +55,13 @@ async fn endless() -> Body {
 /// these bodies that they took 1.6 GB of a master's memory.
 #[tokio::test]
 async fn limits_memory_of_unauthenticated_peers() {
-    const STRANGERS: usize = 100;
+    const UNAUTHENTICATED_PEERS: usize = 100;
     let upload = |body: Bytes| async move { format!("{} bytes", body.len()) };
     let router = Router::new().route("/upload", post(upload)).route("/events", get(endless));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let limiter = ConnectionLimiter::new(2 * STRANGERS, true);
-    let limits = Limits { unread: 1 << 20, ..Limits::new(2 * STRANGERS) };
+    let limiter = ConnectionLimiter::new(2 * UNAUTHENTICATED_PEERS, true);
+    let limits = Limits { unread: 1 << 20, ..Limits::new(2 * UNAUTHENTICATED_PEERS) };
     let (router, budget) = (authenticator().before(router), Budget::new(1 << 30));
     let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
@@ -70,18 +70,18 @@ async fn limits_memory_of_unauthenticated_peers() {
     let head = "POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 60000\r\n\r\n";
     let unfinished = [head.as_bytes(), &[b'x'; 59_999]].concat();
     let mut strangers = Vec::new();
-    for _ in 0..STRANGERS {
+    for _ in 0..UNAUTHENTICATED_PEERS {
         let mut stranger = TcpStream::connect(address).await.unwrap();
         // The connection may already be closed.
         let _ = stranger.write_all(&unfinished).await;
         strangers.push(stranger);
     }
     let closed = async {
-        while limiter.open() > STRANGERS / 2 {
+        while limiter.open() > UNAUTHENTICATED_PEERS / 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, closed).await.expect("excess connections are closed");
+    timeout(TEST_TIMEOUT, closed).await.expect("excess connections are closed");
     let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
@@ -104,7 +104,7 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     }
     let later = ask(address, "/events", Some(&ops)).await;
     assert_eq!(limiter.refused(), 0);
-    let ended = timeout(PATIENCE, strangers[0].read(&mut [0; 64])).await.expect("it is closed");
+    let ended = timeout(TEST_TIMEOUT, strangers[0].read(&mut [0; 64])).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
@@ -158,7 +158,7 @@ async fn burst(
     stream.write_all(&bytes).await.unwrap();
     let mut received = Vec::new();
     while String::from_utf8_lossy(&received).matches("begun").count() < answers {
-        let length = timeout(PATIENCE, stream.read_buf(&mut received)).await.unwrap().unwrap();
+        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(length > 0, "the server should keep the connection open");
     }
     stream

@@ -27,7 +27,7 @@ pub(crate) mod stream_names;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_http_server::{Budget, Busy, Charge, Limits, Received};
+use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
@@ -83,7 +83,7 @@ pub(crate) struct Context {
 impl Context {
     /// Reserves the memory of a decoded request in the budget. Returns the handle with which to send that request to
     /// the leader loop.
-    fn handle_for(&self, request: &impl Required) -> Result<Handle, Busy> {
+    fn handle_for(&self, request: &impl Required) -> Result<Handle, BudgetExhausted> {
         Ok(self.handle.charged(self.budget.charge(memory_of(request))?))
     }
 
@@ -106,6 +106,6 @@ async fn parse_message<T: Send + 'static>(
     charge: Charge,
     parse: impl FnOnce(Bytes) -> T + Send + 'static,
 ) -> T {
-    let received = Received { bytes, charge: Arc::new(charge) };
+    let received = BufferedBody { bytes, charge: Arc::new(charge) };
     received.parse(parse).await
 }

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use http::{Request, Response};
 use mezzo_access::Caller;
-use mezzo_http_server::{AnswerMemory, Budget, SMALL_MESSAGE_BYTES, send_messages};
+use mezzo_http_server::{Budget, ResponseMemory, SMALL_MESSAGE_BYTES, send_messages};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
 use mezzo_proto::v1::master::{Call, SubscribeRequest};
@@ -192,7 +192,7 @@ impl ServerStreamingService<Bytes> for List {
             // chunks are shared with the view's cache and take no extra memory. Count only the unshared chunks, such as
             // those that were filtered for a client with restricted permissions.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
-            let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
+            let memory = ResponseMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
                 let _ = &memory;
                 Ok(Encoded(piece.parts))

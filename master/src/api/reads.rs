@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Extensions, StatusCode, header};
 use mezzo_access::Caller;
-use mezzo_http_server::{AnswerMemory, Counted};
+use mezzo_http_server::{MemoryGuard, ResponseMemory};
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 
@@ -79,7 +79,7 @@ async fn subscribe(
     // which is not shared and stays in memory until the caller has read it. Count the unshared chunks towards the
     // connection's memory usage.
     let own = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
-    let first_memory = AnswerMemory::count(extensions, own);
+    let first_memory = ResponseMemory::count(extensions, own);
     let heartbeat = heartbeat(encoding);
     first.parts.push(heartbeat.clone());
     let events = Events { watch, pieces: first.parts.into_iter(), heartbeat, first_memory };
@@ -98,7 +98,7 @@ struct Events {
     heartbeat: Bytes,
     /// Counts the size of the SUBSCRIBED event, which contains the whole cluster state, towards the connection's memory
     /// usage. Dropped once the event's last chunk has been sent.
-    first_memory: Option<Counted>,
+    first_memory: Option<MemoryGuard>,
 }
 
 impl Events {

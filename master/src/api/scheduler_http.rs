@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, Charge, Received, read_body};
+use mezzo_http_server::{Budget, BufferedBody, Charge, read_body};
 use mezzo_master_core::Answer;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::Type;
@@ -149,7 +149,7 @@ pub(crate) async fn receive(
     context: &Context,
     headers: &HeaderMap,
     body: Body,
-) -> Result<Received, Response> {
+) -> Result<BufferedBody, Response> {
     let read = read_body(headers, body, MAX_MESSAGE_BYTES, &context.limits, &context.budget);
     read.await.map_err(|refusal| refuse(refusal.status(), refusal.to_string()))
 }

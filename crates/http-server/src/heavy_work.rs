@@ -105,14 +105,14 @@ pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output
 /// The permits that a request holds during heavy work. They limit the concurrent work of its connection and of its
 /// principal.
 #[derive(Debug)]
-struct Turn {
+struct WorkPermits {
     _of_connection: Option<OwnedSemaphorePermit>,
     _of_principal: Option<OwnedSemaphorePermit>,
 }
 
 /// Waits until the current request's connection and principal may start another CPU-intensive job, and returns their
 /// semaphore permits. Returns `None` if the current task is not handling a request.
-async fn wait_for_turn() -> Option<Turn> {
+async fn wait_for_turn() -> Option<WorkPermits> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // Acquiring cannot fail, because the semaphores are never closed.
     let of_connection = connection.turn.acquire_owned().await.ok();
@@ -120,7 +120,7 @@ async fn wait_for_turn() -> Option<Turn> {
         Some(principal) => PRINCIPALS.of(Arc::clone(principal)).acquire_owned().await.ok(),
         None => None,
     };
-    Some(Turn { _of_connection: of_connection, _of_principal: of_principal })
+    Some(WorkPermits { _of_connection: of_connection, _of_principal: of_principal })
 }
 
 /// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is the guard that

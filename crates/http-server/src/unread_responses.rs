@@ -1,7 +1,7 @@
 //! Limits the memory of unread responses. A response stays in memory until the peer reads it, and an HTTP/2
 //! peer can request a thousand responses without reading any.
 //!
-//! Each chunk is counted from the time it is passed to the connection until it is sent. [`AnswerMemory`] counts
+//! Each chunk is counted from the time it is passed to the connection until it is sent. [`ResponseMemory`] counts
 //! responses that are built in full and then sent in chunks. Incomplete requests are counted too. If the total
 //! exceeds the limit, the connection that holds the most is closed, so only the offending peer is affected.
 
@@ -24,14 +24,14 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 /// the request's first poll until its response starts.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
-/// Maximum number of memory-accounting guards (`Counted`) that a single response holds at once: one for its stream, one
-/// for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to hold
-/// only one response, and may exceed the memory limit.
+/// Maximum number of memory-accounting guards (`MemoryGuard`) that a single response holds at once: one for its stream,
+/// one for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to
+/// hold only one response, and may exceed the memory limit.
 const PIECES_OF_ONE: usize = 4;
 
 /// Counts the memory of the unread responses of one port. Clones share the count.
 #[derive(Debug, Clone)]
-pub(crate) struct Unread {
+pub(crate) struct UnreadResponses {
     shared: Arc<Shared>,
 }
 
@@ -49,13 +49,13 @@ struct Shared {
 }
 
 impl Shared {
-    fn is_look_due(&self) -> bool {
+    fn is_scan_due(&self) -> bool {
         self.total.load(Ordering::Relaxed) > self.next_look.load(Ordering::Relaxed)
     }
 
     /// Returns the threshold of total unread bytes at which the server next scans for connections to close. The
     /// threshold is the limit, or slightly more than the current total if the total already exceeds the limit.
-    fn look_after(&self) -> usize {
+    fn scan_threshold(&self) -> usize {
         let total = self.total.load(Ordering::Relaxed);
         if total > self.limit { total + self.limit / 16 } else { self.limit }
     }
@@ -95,10 +95,10 @@ struct Backlog {
     close: Notify,
 }
 
-impl Unread {
-    pub(crate) fn new(limit: usize) -> Unread {
+impl UnreadResponses {
+    pub(crate) fn new(limit: usize) -> UnreadResponses {
         let (total, next_look) = (AtomicUsize::new(0), AtomicUsize::new(limit));
-        Unread {
+        UnreadResponses {
             shared: Arc::new(Shared { limit, total, next_look, connections: Mutex::default() }),
         }
     }
@@ -119,10 +119,10 @@ impl Unread {
     fn shed(&self) {
         let mut connections = self.connections();
         // Check again: another thread may have closed connections while this thread waited for the lock.
-        if !self.shared.is_look_due() {
+        if !self.shared.is_scan_due() {
             return;
         }
-        self.shared.next_look.store(self.shared.look_after(), Ordering::Relaxed);
+        self.shared.next_look.store(self.shared.scan_threshold(), Ordering::Relaxed);
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
@@ -149,7 +149,7 @@ impl Unread {
 /// Counts the unread responses of one connection. Unregisters the connection when dropped.
 #[derive(Debug)]
 pub(crate) struct ConnectionMemory {
-    unread: Unread,
+    unread: UnreadResponses,
     backlog: Arc<Backlog>,
     key: u64,
 }
@@ -169,22 +169,22 @@ impl ConnectionMemory {
 
     /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If `is_own`
     /// is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
-    pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> Piece {
+    pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> UnsentChunk {
         let counted = if is_own { bytes.len() } else { 0 };
-        Piece { bytes, _memory: self.count(counted) }
+        UnsentChunk { bytes, _memory: self.count(counted) }
     }
 
-    pub(crate) fn count(self: &Arc<Self>, counted: usize) -> Counted {
+    pub(crate) fn count(self: &Arc<Self>, counted: usize) -> MemoryGuard {
         self.backlog.pieces.fetch_add(1, Ordering::Relaxed);
         if counted > 0 {
             self.backlog.bytes.fetch_add(counted, Ordering::Relaxed);
             let shared = &self.unread.shared;
             shared.total.fetch_add(counted, Ordering::Relaxed);
-            if shared.is_look_due() {
+            if shared.is_scan_due() {
                 self.unread.shed();
             }
         }
-        Counted { bytes: counted, of: Arc::clone(self) }
+        MemoryGuard { bytes: counted, of: Arc::clone(self) }
     }
 }
 
@@ -197,29 +197,29 @@ impl Drop for ConnectionMemory {
 /// Lets a handler count the memory of a response that has not been passed to the connection yet. The server adds this
 /// to each request's extensions.
 #[derive(Debug, Clone)]
-pub struct AnswerMemory(pub(crate) Arc<ConnectionMemory>);
+pub struct ResponseMemory(pub(crate) Arc<ConnectionMemory>);
 
-impl AnswerMemory {
+impl ResponseMemory {
     /// Counts `bytes` for the connection of the request with these extensions, until the result is dropped.
-    pub fn count(extensions: &Extensions, bytes: usize) -> Option<Counted> {
+    pub fn count(extensions: &Extensions, bytes: usize) -> Option<MemoryGuard> {
         extensions.get().map(|Self(connection)| connection.count(bytes))
     }
 }
 
 /// Bytes that count towards a connection's memory until this value is dropped.
 #[derive(Debug)]
-pub struct Counted {
+pub struct MemoryGuard {
     bytes: usize,
     of: Arc<ConnectionMemory>,
 }
 
-impl Counted {
+impl MemoryGuard {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-impl Drop for Counted {
+impl Drop for MemoryGuard {
     fn drop(&mut self) {
         self.of.backlog.pieces.fetch_sub(1, Ordering::Relaxed);
         if self.bytes > 0 {
@@ -227,7 +227,7 @@ impl Drop for Counted {
             let shared = &self.of.unread.shared;
             shared.total.fetch_sub(self.bytes, Ordering::Relaxed);
             if shared.next_look.load(Ordering::Relaxed) > shared.limit {
-                shared.next_look.fetch_min(shared.look_after(), Ordering::Relaxed);
+                shared.next_look.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
             }
         }
     }
@@ -235,12 +235,12 @@ impl Drop for Counted {
 
 /// A chunk of a response that the connection has not sent yet.
 #[derive(Debug)]
-pub(crate) struct Piece {
+pub(crate) struct UnsentChunk {
     bytes: Bytes,
-    _memory: Counted,
+    _memory: MemoryGuard,
 }
 
-impl Buf for Piece {
+impl Buf for UnsentChunk {
     fn remaining(&self) -> usize {
         self.bytes.remaining()
     }
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn closes_the_connection_with_the_most_unread_bytes() {
-        let unread = Unread::new(3 * FREE_BYTES);
+        let unread = UnreadResponses::new(3 * FREE_BYTES);
         let [polite, greedy, single] = [(); 3].map(|()| unread.connection());
         let kept = [polite.piece(bytes(1000), true), polite.piece(bytes(1000), true)];
         let large = single.piece(bytes(100 * FREE_BYTES), true);
@@ -303,12 +303,12 @@ mod tests {
     /// counted against the memory limit, and took 2 GB of a master's memory.
     #[test]
     fn counts_responses_not_yet_passed_to_the_connection() {
-        let unread = Unread::new(FREE_BYTES);
+        let unread = UnreadResponses::new(FREE_BYTES);
         let [greedy, single] = [(); 2].map(|()| unread.connection());
         let of = |connection: &Arc<ConnectionMemory>| {
             let mut extensions = Extensions::new();
-            extensions.insert(AnswerMemory(Arc::clone(connection)));
-            AnswerMemory::count(&extensions, FREE_BYTES / 8)
+            extensions.insert(ResponseMemory(Arc::clone(connection)));
+            ResponseMemory::count(&extensions, FREE_BYTES / 8)
         };
         let large = single.piece(bytes(2 * FREE_BYTES), true);
         assert!(!is_closed(&single), "a single response may exceed the limit");
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn does_not_count_shared_chunks() {
-        let unread = Unread::new(100);
+        let unread = UnreadResponses::new(100);
         let connection = unread.connection();
         let pieces = [connection.piece(bytes(1000), false), connection.piece(bytes(1000), false)];
         assert!(!is_closed(&connection));

@@ -13,7 +13,7 @@ const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 
 /// An admitted connection. Dropping it frees its slot in the limiter.
 #[derive(Debug)]
-pub(crate) struct Admitted {
+pub(crate) struct ConnectionPermit {
     limiter: ConnectionLimiter,
     leave: Arc<Notify>,
     /// Notified when this connection must close, even if it has requests in progress, because its principal has too
@@ -40,8 +40,8 @@ struct Activity {
     reader: Option<Waker>,
 }
 
-impl Admitted {
-    pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<Admitted> {
+impl ConnectionPermit {
+    pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<ConnectionPermit> {
         let (leave, authenticated) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
         let eviction_key =
             limiter.eviction_queue(|eviction_queue| match limiter.needs_authentication() {
@@ -58,7 +58,7 @@ impl Admitted {
         let share_key = limiter
             .needs_authentication()
             .then(|| limiter.shares(|shares| shares.add(&authenticated, &close)));
-        Arc::new(Admitted { limiter, leave, close, share_key, authenticated, activity })
+        Arc::new(ConnectionPermit { limiter, leave, close, share_key, authenticated, activity })
     }
 
     /// Resolves when this connection is evicted.
@@ -72,14 +72,14 @@ impl Admitted {
     }
 
     /// Registers a request, which is active until the guard is dropped.
-    pub(crate) fn request(self: &Arc<Self>) -> Busy {
+    pub(crate) fn request(self: &Arc<Self>) -> BusyGuard {
         let mut activity = self.activity();
         activity.busy += 1;
         activity.requests += 1;
         if !self.is_unauthenticated() {
-            self.stay(&mut activity);
+            self.leave_eviction_queue(&mut activity);
         }
-        Busy { admitted: Arc::clone(self) }
+        BusyGuard { permit: Arc::clone(self) }
     }
 
     /// Polls whether the server may read more bytes from this connection. Returns `Pending` while the peer is
@@ -101,7 +101,7 @@ impl Admitted {
     }
 
     /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
-    pub(crate) fn may_leave(&self) -> bool {
+    pub(crate) fn is_evictable(&self) -> bool {
         self.is_unauthenticated() || !self.is_busy()
     }
 
@@ -125,7 +125,7 @@ impl Admitted {
     }
 
     /// Removes this connection from the eviction queue.
-    fn stay(&self, activity: &mut Activity) {
+    fn leave_eviction_queue(&self, activity: &mut Activity) {
         if let Some(key) = activity.eviction_key.take() {
             self.limiter.eviction_queue(|eviction_queue| eviction_queue.remove(key));
         }
@@ -134,7 +134,7 @@ impl Admitted {
     /// Marks this connection as idle by moving it to the end of the idle connections in the eviction queue. The server
     /// closes idle connections when it reaches its connection limit.
     fn settle(&self, activity: &mut Activity) {
-        self.stay(activity);
+        self.leave_eviction_queue(activity);
         let eviction_key =
             self.limiter.eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.leave));
         activity.eviction_key = Some(eviction_key);
@@ -145,9 +145,9 @@ impl Admitted {
     }
 }
 
-impl Drop for Admitted {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.stay(&mut self.activity());
+        self.leave_eviction_queue(&mut self.activity());
         if let Some(key) = self.share_key {
             self.limiter.shares(|shares| shares.remove(key, &self.authenticated));
         }
@@ -157,19 +157,19 @@ impl Drop for Admitted {
 
 /// Marks a request as active, and its connection as busy, until this guard is dropped.
 #[derive(Debug)]
-pub(crate) struct Busy {
-    admitted: Arc<Admitted>,
+pub(crate) struct BusyGuard {
+    permit: Arc<ConnectionPermit>,
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
-        let mut activity = self.admitted.activity();
+        let mut activity = self.permit.activity();
         activity.busy -= 1;
         if let Some(reader) = activity.reader.take() {
             reader.wake();
         }
-        if activity.busy == 0 && !self.admitted.is_unauthenticated() {
-            self.admitted.settle(&mut activity);
+        if activity.busy == 0 && !self.permit.is_unauthenticated() {
+            self.permit.settle(&mut activity);
         }
     }
 }

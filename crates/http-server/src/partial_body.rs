@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::budget::{Budget, Busy, Charge};
+use crate::budget::{Budget, BudgetExhausted, Charge};
 use crate::stalled_bodies::Loan;
 
 /// Size of a *part*: the number of body bytes that must arrive within each timeout period. The timer restarts after
@@ -15,7 +15,7 @@ pub(crate) const PART: usize = 256 * 1024;
 
 /// A body, or a message of a gRPC stream, that has not arrived in full.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct PartialBody {
     budget: Budget,
     time: Duration,
     charge: Charge,
@@ -38,12 +38,20 @@ pub(crate) enum AbortReason {
     Displaced,
 }
 
-impl Arrival {
+impl PartialBody {
     /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `time`.
-    pub(crate) fn new(time: Duration, budget: Budget) -> Arrival {
+    pub(crate) fn new(time: Duration, budget: Budget) -> PartialBody {
         let since = Instant::now();
         let deadline = Box::pin(sleep_until(since + time));
-        Arrival { budget, time, charge: Charge::default(), loan: None, since, part: 0, deadline }
+        PartialBody {
+            budget,
+            time,
+            charge: Charge::default(),
+            loan: None,
+            since,
+            part: 0,
+            deadline,
+        }
     }
 
     /// Resolves when reading the body must be aborted, because the body has timed out or another request has reclaimed
@@ -79,12 +87,12 @@ impl Arrival {
 
     /// Grows the body's memory reservation to `bytes`, the total received so far. Waits briefly if the budget is
     /// exhausted.
-    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), Busy> {
+    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         self.charge.grow(&self.budget, bytes).await
     }
 
     /// Reserves memory for a whole gRPC message, whose length prefix has announced `bytes`.
-    pub(crate) fn announced(&mut self, bytes: usize) -> Result<(), Busy> {
+    pub(crate) fn announced(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         self.charge = self.budget.charge(bytes)?;
         Ok(())
     }
