@@ -100,7 +100,7 @@ pub struct Config {
     pub seed: u64,
     pub campaigns: Campaigns,
     /// Metadata for the applications on other nodes, such as the version. It is sent on every connection and read with
-    /// [`Log::heard`](crate::Log::heard). Ignored if larger than [`MAX_ABOUT_BYTES`].
+    /// [`Log::peer_metadata`](crate::Log::peer_metadata). Ignored if larger than [`MAX_ABOUT_BYTES`].
     pub about: Vec<u8>,
     /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
     /// [`service`](crate::grpc::service) runs.

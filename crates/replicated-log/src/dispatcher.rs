@@ -13,8 +13,8 @@ use crate::transport::{Inbox, Transport};
 
 /// Maximum number of events, and of their bytes, that are buffered before they are sent to the application. At either
 /// limit, the buffer is flushed early.
-const TOLD_AT_ONCE: usize = 1024;
-const TOLD_BYTES_AT_ONCE: usize = 1 << 20;
+const BUFFERED_EVENTS_MAX: usize = 1024;
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// Executes the raft node's effects: sends events to the application, and messages and snapshots to other nodes.
 pub(crate) struct Dispatcher {
@@ -42,7 +42,7 @@ impl Dispatcher {
                 self.told_bytes += bytes_of(&event);
                 self.told.push(event);
                 let is_much =
-                    self.told.len() >= TOLD_AT_ONCE || self.told_bytes >= TOLD_BYTES_AT_ONCE;
+                    self.told.len() >= BUFFERED_EVENTS_MAX || self.told_bytes >= BUFFERED_BYTES_MAX;
                 if is_question || is_much {
                     self.flush();
                 }

@@ -49,7 +49,7 @@ impl Election {
         self.random.below(limit as u64) as usize
     }
 
-    pub fn is_hurried(&self) -> bool {
+    pub fn campaigns_early(&self) -> bool {
         self.hurried_ticks.is_some()
     }
 
@@ -77,7 +77,7 @@ impl Election {
         self.draw();
     }
 
-    pub fn hurry(&mut self, ticks: usize) {
+    pub fn campaign_early(&mut self, ticks: usize) {
         self.hurried_ticks = Some(ticks);
     }
 
@@ -134,12 +134,12 @@ mod tests {
     #[test]
     fn leader_cancels_early_campaign() {
         let mut election = Election::new(1, 1, 10);
-        election.hurry(2);
+        election.campaign_early(2);
         assert_eq!(election.due_ticks(0), 2);
         assert!(!election.tick(0, false));
         assert!(election.tick(1, false));
         assert!(!election.tick(2, false));
-        election.hurry(1);
+        election.campaign_early(1);
         assert!(!election.tick(0, true));
         assert!(!election.tick(1, false));
         assert!(election.tick(20, false), "silence is still noticed");

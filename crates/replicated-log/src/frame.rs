@@ -53,18 +53,18 @@ pub(crate) struct Header {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Frame<'a> {
     Header(Header),
-    Records(Records<'a>),
+    Records(FrameRecords<'a>),
     Rest(&'a [u8]),
     End { records: u64, digest: [u8; 32] },
 }
 
 /// Iterates over the records of a frame as (column family index, key, value).
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Records<'a> {
+pub(crate) struct FrameRecords<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Iterator for Records<'a> {
+impl<'a> Iterator for FrameRecords<'a> {
     type Item = Result<(u8, &'a [u8], &'a [u8]), StateError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -166,7 +166,7 @@ pub(crate) fn end(checksum: &Checksum) -> Vec<u8> {
 pub(crate) fn decode(frame: &[u8]) -> Result<Frame<'_>, StateError> {
     match frame.split_first() {
         Some((&HEADER, rest)) => Header::decode(rest).map(Frame::Header),
-        Some((&RECORDS, rest)) => Ok(Frame::Records(Records { rest })),
+        Some((&RECORDS, rest)) => Ok(Frame::Records(FrameRecords { rest })),
         Some((&REST, piece)) => Ok(Frame::Rest(piece)),
         Some((&END, mut rest)) => {
             let records = u64::from_be_bytes(take_array(&mut rest)?);

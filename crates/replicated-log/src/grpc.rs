@@ -26,7 +26,7 @@ mod proto {
     tonic::include_proto!("mezzo.replicated_log.v1");
 }
 
-pub use peers::{Connecting, Peers};
+pub use peers::{ConnectFuture, Peers};
 pub use service::service;
 
 /// Maximum size of a gRPC message. Large enough for a full batch of log entries, or for one payload of maximum size.

@@ -1,6 +1,6 @@
 //! Offline inspection of a log's records.
 
-use mezzo_store::Records;
+use mezzo_store::FrameRecords;
 use prost_raft::Message;
 use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, HardState, SnapshotMetadata};
 
@@ -24,7 +24,7 @@ pub struct Inspection {
     /// Index and term of the last compacted entry.
     pub dropped: (u64, u64),
     /// The retained entries, in order.
-    pub entries: Vec<Kept>,
+    pub entries: Vec<RetainedEntry>,
     /// Total size of the retained entries, in bytes.
     pub bytes: u64,
     /// A description of each inconsistency. The log cannot start unless this is empty.
@@ -33,7 +33,7 @@ pub struct Inspection {
 
 /// A retained log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetainedEntry {
     pub index: u64,
     pub term: u64,
     pub content: Content,
@@ -53,7 +53,7 @@ pub enum Content {
 
 impl Inspection {
     /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's applied index.
-    pub fn of(state: &Records, entries: &Records, applied: u64) -> Self {
+    pub fn of(state: &FrameRecords, entries: &FrameRecords, applied: u64) -> Self {
         let conf_state = decoded::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
         let hard_state = decoded::<HardState>(state, HARD_STATE);
@@ -144,7 +144,7 @@ impl Inspection {
             },
         };
         self.bytes += value.len() as u64;
-        self.entries.push(Kept { index: entry.index, term: entry.term, content });
+        self.entries.push(RetainedEntry { index: entry.index, term: entry.term, content });
     }
 
     /// Checks that the log, the commit index and the applied index are consistent.
@@ -178,7 +178,7 @@ impl Inspection {
 }
 
 /// Decodes a record. Returns the default if it is missing or damaged.
-fn decoded<M: Message + Default>(state: &Records, key: &[u8]) -> M {
+fn decoded<M: Message + Default>(state: &FrameRecords, key: &[u8]) -> M {
     state.get(key).and_then(|value| M::decode(value.as_slice()).ok()).unwrap_or_default()
 }
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     /// Returns the records of a single-node log: the leader's empty entry, then three payloads.
-    fn log() -> [Records; 2] {
+    fn log() -> [FrameRecords; 2] {
         let dir = TempDir::new().expect("a directory");
         let store = store(&dir);
         let config = Config { group_if_founded: GroupId([7; 16]), ..Config::new(5) };
@@ -224,28 +224,29 @@ mod tests {
         assert_eq!(survey.entries[0].content, Content::Nothing);
         assert_eq!(survey.entries[3].content, Content::Payload(b"three".to_vec()));
         assert_eq!((survey.term_of(4), survey.term_of(5)), (Some(1), None));
-        let nothing = Inspection::of(&Records::new(), &Records::new(), 0);
+        let nothing = Inspection::of(&FrameRecords::new(), &FrameRecords::new(), 0);
         assert_eq!(nothing, Inspection::default());
     }
 
     #[test]
     fn reports_faults_exactly_when_log_cannot_start() {
-        let check = |what: &str, applied: u64, damage: &dyn Fn(&mut Records, &mut Records)| {
-            let [mut state, mut entries] = log();
-            damage(&mut state, &mut entries);
-            let survey = Inspection::of(&state, &entries, applied);
-            let dir = TempDir::new().expect("a directory");
-            let store = store(&dir);
-            let mut batch = Batch::new();
-            for (family, records) in FAMILIES.into_iter().zip([state, entries]) {
-                records.into_iter().for_each(|(key, value)| batch.add_put(family, key, value));
-            }
-            store.write_and_sync(batch).expect("writes");
-            let refused = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
-            assert_eq!(refused.is_none(), survey.faults.is_empty(), "{refused:?} {survey:?}");
-            let told = survey.faults.join("; ");
-            assert!(told.contains(what) && told.is_empty() == what.is_empty(), "{told}");
-        };
+        let check =
+            |what: &str, applied: u64, damage: &dyn Fn(&mut FrameRecords, &mut FrameRecords)| {
+                let [mut state, mut entries] = log();
+                damage(&mut state, &mut entries);
+                let survey = Inspection::of(&state, &entries, applied);
+                let dir = TempDir::new().expect("a directory");
+                let store = store(&dir);
+                let mut batch = Batch::new();
+                for (family, records) in FAMILIES.into_iter().zip([state, entries]) {
+                    records.into_iter().for_each(|(key, value)| batch.add_put(family, key, value));
+                }
+                store.write_and_sync(batch).expect("writes");
+                let refused = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
+                assert_eq!(refused.is_none(), survey.faults.is_empty(), "{refused:?} {survey:?}");
+                let told = survey.faults.join("; ");
+                assert!(told.contains(what) && told.is_empty() == what.is_empty(), "{told}");
+            };
         check("", 0, &|_, _| {});
         check("", 4, &|_, _| {});
         check("entry 5 is applied", 5, &|_, _| {});

@@ -9,7 +9,7 @@
 //! Modules:
 //! - Runtime: `log` (handle), `worker` (thread), `clock`, `queue` (inputs), `events` (outputs), `dispatcher`
 //!   (executes effects), `transport` (network interface), `grpc`.
-//! - Raft: `node` (raft without a thread), `effect`, `election` (timeouts), `pending` (unanswered proposals),
+//! - Raft: `node` (raft without a thread), `effect`, `election` (timeouts), `pending_proposals` (unanswered proposals),
 //!   `membership`, `envelope` (checks before decoding).
 //! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers` (tracking).
 //! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records` (keys and
@@ -37,7 +37,7 @@ mod inspection;
 mod log;
 mod membership;
 mod node;
-mod pending;
+mod pending_proposals;
 mod queue;
 mod random;
 mod records;
@@ -62,7 +62,7 @@ pub use config::{Campaigns, Config, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS, State
 pub use error::{LogError, MessageError, ProposeError, StartError, StateError};
 pub use event::{DropReason, LogEvent, StateHold};
 pub use events::Events;
-pub use inspection::{Content, Inspection, Kept};
+pub use inspection::{Content, Inspection, RetainedEntry};
 pub use log::Log;
 pub use membership::MembershipChange;
 pub use queue::{MAX_PAYLOAD_BYTES, MAX_QUEUED, MAX_QUEUED_BYTES};

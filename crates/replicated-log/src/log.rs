@@ -70,14 +70,14 @@ impl Log {
             status: Arc::new(Mutex::new(node.status())),
             config: Arc::new(config.clone()),
             founding: node.founding(),
-            life: *uuid::Uuid::new_v4().as_bytes(),
+            incarnation: *uuid::Uuid::new_v4().as_bytes(),
             group: Arc::new(watch::Sender::new(node.group())),
             membership: Arc::new(watch::Sender::new(node.membership())),
             leadership: Arc::default(),
             store: Arc::new(Mutex::new(Some(store))),
             arriving: Arc::default(),
-            met: Arc::default(),
-            heard: Arc::new(watch::Sender::new(BTreeMap::new())),
+            known_members: Arc::default(),
+            peer_metadata: Arc::new(watch::Sender::new(BTreeMap::new())),
         };
         let (sender, events) = events::channel();
         let worker = Worker::new(node, inbox.clone(), transport(inbox.clone()), sender);
@@ -169,8 +169,8 @@ impl Log {
     }
 
     /// Returns a watch on the latest [`Config::about`] of each node that has connected since this node started.
-    pub fn heard(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
-        self.handle.inbox.heard.subscribe()
+    pub fn peer_metadata(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
+        self.handle.inbox.peer_metadata.subscribe()
     }
 
     /// Returns the status that the log's thread published last.

@@ -42,7 +42,7 @@ use crate::drain;
 use crate::effect::{Effect, Emit, Recipient};
 use crate::election::{Election, NEVER};
 use crate::error::{LogError, StartError};
-use crate::pending::Pending;
+use crate::pending_proposals::PendingProposals;
 use crate::spool::{self, Spool};
 use crate::storage::LogStorage;
 
@@ -65,7 +65,7 @@ pub struct Node {
     /// is lost.
     ignored: Option<Message>,
     /// This node's proposals that are appended to the log but not committed yet.
-    pub(crate) pending: Pending,
+    pub(crate) pending: PendingProposals,
     writes: VecDeque<Write>,
     reads: Reads,
     /// The term in which the pending reads were requested.
@@ -124,7 +124,7 @@ impl Node {
             election: Election::new(config.seed, config.node_id, config.election_ticks),
             ignored: None,
             config: config.clone(),
-            pending: Pending::default(),
+            pending: PendingProposals::default(),
             writes: VecDeque::new(),
             reads: Reads::default(),
             reads_term: 0,

@@ -232,14 +232,14 @@ impl Queue {
     }
 
     /// Waits for inputs, and then takes all queued inputs, but only about [`ROUND_BYTES`] of proposals. Returns an
-    /// empty [`Work`] if no input arrives within `patience`. Returns `None` once the queue is closed.
-    pub fn take(&self, patience: Option<Duration>) -> Option<Work> {
+    /// empty [`Work`] if no input arrives within `max_wait`. Returns `None` once the queue is closed.
+    pub fn take(&self, max_wait: Option<Duration>) -> Option<Work> {
         let mut state = self.state();
         let idle = |state: &mut State| state.is_idle() && !state.closed;
-        state = match patience {
+        state = match max_wait {
             None => self.wake.wait_while(state, idle).unwrap_or_else(PoisonError::into_inner),
-            Some(patience) => {
-                let waited = self.wake.wait_timeout_while(state, patience, idle);
+            Some(max_wait) => {
+                let waited = self.wake.wait_timeout_while(state, max_wait, idle);
                 waited.unwrap_or_else(PoisonError::into_inner).0
             }
         };

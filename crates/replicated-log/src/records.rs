@@ -1,6 +1,6 @@
 //! The log's keys and values in the store.
 
-use mezzo_store::{Batch, ReadError, Records, Snapshot, Store};
+use mezzo_store::{Batch, FrameRecords, ReadError, Snapshot, Store};
 use prost_raft::Message;
 use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 
@@ -48,7 +48,7 @@ pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 
 /// Key prefix of the records that mark a node as a known member of the group. The prefix is followed by the node id (8
 /// bytes big-endian). The value is empty.
-pub(crate) const MET: &[u8] = b"met/";
+pub(crate) const KNOWN_MEMBER: &[u8] = b"met/";
 
 /// Index and term of the first log position in a group with several initial members. No entry is stored at this index:
 /// it counts as already compacted. The leader therefore always sends a joining node a snapshot, from which that node
@@ -113,7 +113,7 @@ impl Source for Snapshot<'_> {
 
 /// Reads from an in-memory copy of the `log_state` column family, such as the records recovered from a damaged store.
 /// All other column families appear empty.
-impl Source for &Records {
+impl Source for &FrameRecords {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
     }
@@ -210,14 +210,14 @@ pub(crate) fn entry(source: &impl Source, index: u64) -> Result<Option<Entry>, R
     }
 }
 
-pub(crate) fn meeting(node_id: u64) -> Batch {
-    Batch::new().put(STATE, [MET, &node_id.to_be_bytes()].concat(), [])
+pub(crate) fn member_record(node_id: u64) -> Batch {
+    Batch::new().put(STATE, [KNOWN_MEMBER, &node_id.to_be_bytes()].concat(), [])
 }
 
 /// Returns whether `store` records node `node_id` as a known member of the group. Returns `false` on a read error; the
 /// store reports such errors itself.
-pub(crate) fn has_met(store: &Store, node_id: u64) -> bool {
-    let key = [MET, &node_id.to_be_bytes()].concat();
+pub(crate) fn is_known_member(store: &Store, node_id: u64) -> bool {
+    let key = [KNOWN_MEMBER, &node_id.to_be_bytes()].concat();
     store.get(STATE, key).is_ok_and(|value| value.is_some())
 }
 

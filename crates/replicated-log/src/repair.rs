@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_store::Records;
+use mezzo_store::FrameRecords;
 use prost_raft::Message;
 use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 
 use crate::config::GroupId;
 use crate::records::{
-    BASE, CONF_INDEX, CONF_STATE, FOUNDERS, FOUNDING, FOUNDING_TAG, GROUP, HARD_STATE, MET, NODE,
-    entry_key,
+    BASE, CONF_INDEX, CONF_STATE, FOUNDERS, FOUNDING, FOUNDING_TAG, GROUP, HARD_STATE,
+    KNOWN_MEMBER, NODE, entry_key,
 };
 
 /// Number that is added to the highest term found in the log entries if raft's hard state (term and vote) is lost. The
@@ -23,8 +23,8 @@ const TERMS_SKIPPED: u64 = 1000;
 /// `applied` is the application's applied index; if it is unknown, all remaining entries are delivered again. Returns
 /// the applied index to start with and a description of each loss.
 pub fn repair(
-    state: &mut Records,
-    entries: &mut Records,
+    state: &mut FrameRecords,
+    entries: &mut FrameRecords,
     node_id: u64,
     applied: Option<u64>,
 ) -> (u64, Vec<String>) {
@@ -97,7 +97,7 @@ pub fn repair(
 /// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`repair`]
 /// first. The node will lead in a term above `term`, which must exceed any term that the old group may have
 /// reached.
-pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, term: u64) {
+pub fn force_new_group(state: &mut FrameRecords, entries: &FrameRecords, node_id: u64, term: u64) {
     let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
     // Clear the vote, because it was cast in the old group.
@@ -110,8 +110,8 @@ pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, ter
 /// Returns the records of a new single-node log without entries, which continues after entry `index` of term
 /// `index_term`. Use it for application state that already includes the entries up to `index`. The node will lead in a
 /// term above `term`.
-pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Records {
-    let mut state = Records::new();
+pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> FrameRecords {
+    let mut state = FrameRecords::new();
     // `base` is the position after which the log continues. It must be at least index 1, because raft treats a snapshot
     // at index 0 as empty.
     let base = SnapshotMetadata {
@@ -129,7 +129,7 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Reco
 /// Writes the records that make `node_id` the only member of a new group. The membership changes in log entries up to
 /// index `last` will be ignored when those entries are replayed.
 fn put_alone(
-    state: &mut Records,
+    state: &mut FrameRecords,
     node_id: u64,
     hard_state: HardState,
     base: SnapshotMetadata,
@@ -146,17 +146,17 @@ fn put_alone(
     // Also replace the hash of the initial members (the founding tag). A former member that never learned the old group
     // id presents that hash when it connects. With the old hash in place, this node would accept it.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
-    state.retain(|key, _| !key.starts_with(MET));
+    state.retain(|key, _| !key.starts_with(KNOWN_MEMBER));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());
     state.insert(CONF_STATE.to_owned(), conf_state.encode_to_vec());
     state.insert(BASE.to_owned(), base.encode_to_vec());
 }
 
-fn take<M: Message + Default>(state: &Records, key: &[u8]) -> Option<M> {
+fn take<M: Message + Default>(state: &FrameRecords, key: &[u8]) -> Option<M> {
     M::decode(state.get(key)?.as_slice()).ok()
 }
 
-fn decode(entries: &Records, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
+fn decode(entries: &FrameRecords, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
     let mut sound = BTreeMap::new();
     for (key, value) in entries {
         match Entry::decode(value.as_slice()) {
@@ -202,7 +202,7 @@ mod tests {
         Store::open(dir.path(), &layout).expect("opens")
     }
 
-    fn saved(store: &Store, family: &str) -> Records {
+    fn saved(store: &Store, family: &str) -> FrameRecords {
         let items = store.scan(family, b"").map(|item| item.expect("reads"));
         items.map(|(key, value)| (key.into_vec(), value.into_vec())).collect()
     }
@@ -213,7 +213,7 @@ mod tests {
 
     /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner, and another
     /// payload.
-    fn member() -> (Records, Records) {
+    fn member() -> (FrameRecords, FrameRecords) {
         let dir = TempDir::new().expect("a directory");
         let state = StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
@@ -251,7 +251,11 @@ mod tests {
     }
 
     /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and its status.
-    fn lead(state: Records, entries: Records, applied: u64) -> (Vec<Vec<u8>>, u64, Status) {
+    fn lead(
+        state: FrameRecords,
+        entries: FrameRecords,
+        applied: u64,
+    ) -> (Vec<Vec<u8>>, u64, Status) {
         let dir = TempDir::new().expect("a directory");
         let store = open(&dir);
         let mut batch = Batch::new();
@@ -279,10 +283,13 @@ mod tests {
     fn forced_new_group_keeps_all_entries() {
         let (mut state, entries) = member();
         let group = state.get(GROUP).cloned();
-        state.insert([MET, &[1]].concat(), Vec::new());
+        state.insert([KNOWN_MEMBER, &[1]].concat(), Vec::new());
         force_new_group(&mut state, &entries, 2, 5000);
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
-        assert!(!state.keys().any(|key| key.starts_with(MET)), "the old members are forgotten");
+        assert!(
+            !state.keys().any(|key| key.starts_with(KNOWN_MEMBER)),
+            "the old members are forgotten"
+        );
         let (payloads, term, status) = lead(state, entries, 1);
         assert_eq!((payloads.len(), term), (2, 5001));
         assert_eq!((status.role, status.voters), (Role::Leader, vec![2]));
@@ -290,7 +297,7 @@ mod tests {
 
     #[test]
     fn state_without_log_starts_as_leader() {
-        let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), Records::new(), 40);
+        let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), FrameRecords::new(), 40);
         assert_eq!((payloads.len(), term), (0, 5001));
         assert_eq!((status.first_index, status.commit_index, status.voters), (41, 41, vec![2]));
     }

@@ -116,13 +116,13 @@ impl LogStorage {
             store.write_and_sync(batch).map_err(StartError::Write)?;
             storage.group = Some(group);
         }
-        storage.refound(config)?;
+        storage.update_founding_tag(config)?;
         Ok(storage)
     }
 
     /// Updates the stored hash of the initial members (the founding tag) from `config`. This lets an operator correct
     /// the bootstrap configuration while the log is empty.
-    fn refound(&mut self, config: &Config) -> Result<(), StartError> {
+    fn update_founding_tag(&mut self, config: &Config) -> Result<(), StartError> {
         let founding = config.founding_tag();
         if self.group.is_some() || self.last() > FOUNDING.0 || founding == self.founding {
             return Ok(());

@@ -17,7 +17,7 @@ use crate::status::{Leadership, Status};
 
 /// Maximum number of nodes whose metadata ([`Config::about`]) is kept. At the limit, the metadata of nodes that are not
 /// members is dropped.
-const MAX_HEARD: usize = 8 * MAX_MEMBERS;
+const MAX_PEER_METADATA: usize = 8 * MAX_MEMBERS;
 
 /// Carries messages to other nodes. The methods run on the log's thread and must not block.
 pub trait Transport: Send {
@@ -54,7 +54,7 @@ pub struct Inbox {
     pub(crate) founding: Option<FoundingTag>,
     /// A random id that this process chooses at startup. It lets other nodes tell this process from earlier runs of the
     /// same node.
-    pub(crate) life: [u8; 16],
+    pub(crate) incarnation: [u8; 16],
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
     pub(crate) membership: Arc<watch::Sender<Membership>>,
@@ -67,10 +67,10 @@ pub struct Inbox {
     /// limit disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
     /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
-    /// random id (`life`) that it chooses at startup.
-    pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
+    /// random id (`incarnation`) that it chooses at startup.
+    pub(crate) known_members: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::about`] of each other node.
-    pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
+    pub(crate) peer_metadata: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
 }
 
 impl Inbox {
@@ -91,50 +91,51 @@ impl Inbox {
 
     /// Records the application metadata ([`Config::about`]) that node `node_id` sent in its handshake. Ignores metadata
     /// that is too large.
-    pub fn introduced(&self, node_id: u64, about: Bytes) {
+    pub fn record_metadata(&self, node_id: u64, about: Bytes) {
         if about.len() > MAX_ABOUT_BYTES {
             return;
         }
-        self.heard.send_if_modified(|heard| {
-            if heard.get(&node_id) == Some(&about) {
+        self.peer_metadata.send_if_modified(|peer_metadata| {
+            if peer_metadata.get(&node_id) == Some(&about) {
                 return false;
             }
-            if heard.len() >= MAX_HEARD {
+            if peer_metadata.len() >= MAX_PEER_METADATA {
                 let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-                heard.retain(|id, _| status.voters.contains(id) || status.learners.contains(id));
+                peer_metadata
+                    .retain(|id, _| status.voters.contains(id) || status.learners.contains(id));
             }
-            heard.insert(node_id, about);
+            peer_metadata.insert(node_id, about);
             true
         });
     }
 
     /// Records in the store that node `node_id` is a member of this group. Also remembers, in memory, the random id
-    /// `life` of that node's current process.
-    pub(crate) fn meet(&self, node_id: u64, life: &Bytes) {
-        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        if met.len() < MAX_HEARD || met.contains_key(&node_id) {
-            met.insert(node_id, life.clone());
+    /// `incarnation` of that node's current process.
+    pub(crate) fn record_member(&self, node_id: u64, incarnation: &Bytes) {
+        let mut known_members = self.known_members.lock().unwrap_or_else(PoisonError::into_inner);
+        if known_members.len() < MAX_PEER_METADATA || known_members.contains_key(&node_id) {
+            known_members.insert(node_id, incarnation.clone());
         }
-        drop(met);
-        if self.has_met(node_id) {
+        drop(known_members);
+        if self.is_known_member(node_id) {
             return;
         }
         if let Some(store) = self.store() {
             // Ignore the error: a failed store also stops the log.
-            let _ = store.write(records::meeting(node_id));
+            let _ = store.write(records::member_record(node_id));
         }
     }
 
     /// Returns whether `node_id` is known to belong to this group, also from before a restart.
-    pub(crate) fn has_met(&self, node_id: u64) -> bool {
-        self.store().is_some_and(|store| records::has_met(&store, node_id))
+    pub(crate) fn is_known_member(&self, node_id: u64) -> bool {
+        self.store().is_some_and(|store| records::is_known_member(&store, node_id))
     }
 
-    /// Returns whether the process with the random id `life` has already identified itself as member `node_id` of this
-    /// group.
-    pub(crate) fn has_met_in(&self, node_id: u64, life: &Bytes) -> bool {
-        let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        !life.is_empty() && met.get(&node_id) == Some(life)
+    /// Returns whether the process with the random id `incarnation` has already identified itself as member `node_id`
+    /// of this group.
+    pub(crate) fn is_known_incarnation(&self, node_id: u64, incarnation: &Bytes) -> bool {
+        let known_members = self.known_members.lock().unwrap_or_else(PoisonError::into_inner);
+        !incarnation.is_empty() && known_members.get(&node_id) == Some(incarnation)
     }
 
     fn store(&self) -> Option<Store> {

@@ -84,7 +84,7 @@ impl Worker {
             // election timeout. This is harmless if the group has a leader, because the other nodes then ignore the
             // vote requests.
             self.retries = RETRIES;
-            self.hurry(Duration::ZERO, JITTER);
+            self.campaign_early(Duration::ZERO, JITTER);
         }
         self.publish();
         loop {
@@ -92,8 +92,8 @@ impl Worker {
                 self.finish_write()?;
             }
             let due = self.node.due_ticks().map(|ticks| ticks.min(self.ticks_at_once()));
-            let patience = due.map(|ticks| self.clock.until(ticks));
-            let Some(work) = self.inbox.queue.take(patience) else { return self.drive() };
+            let max_wait = due.map(|ticks| self.clock.until(ticks));
+            let Some(work) = self.inbox.queue.take(max_wait) else { return self.drive() };
             if self.dispatcher.events.is_closed() {
                 return Ok(());
             }
@@ -170,14 +170,14 @@ impl Worker {
         node.drive_ahead(&mut emit)?;
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
-            self.hurry(TURN * self.node.turn(), TURN / 4);
-            // While this node still had a leader, it may have ignored another node's pre-vote request. `hurry` has
-            // passed that request to raft again, so run raft now to send the response.
+            self.campaign_early(TURN * self.node.turn(), TURN / 4);
+            // While this node still had a leader, it may have ignored another node's pre-vote request. `campaign_early`
+            // has passed that request to raft again, so run raft now to send the response.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
-        } else if self.retries > 0 && !self.node.is_hurried() {
-            self.hurry(Duration::ZERO, JITTER * (2 << (RETRIES - self.retries)));
+        } else if self.retries > 0 && !self.node.campaigns_early() {
+            self.campaign_early(Duration::ZERO, JITTER * (2 << (RETRIES - self.retries)));
             self.retries -= 1;
         }
         Ok(())
@@ -191,7 +191,7 @@ impl Worker {
     }
 
     /// Makes this node start an election after the delay `begin` plus a random delay of up to `limit`.
-    fn hurry(&mut self, begin: Duration, limit: Duration) {
+    fn campaign_early(&mut self, begin: Duration, limit: Duration) {
         let tick = self.node.config().tick.max(Duration::from_micros(1));
         let ticks = |time: Duration| (time.as_nanos() / tick.as_nanos()) as usize;
         let drawn = self.node.draw(ticks(limit).max(1));

@@ -2,7 +2,7 @@
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, agent_record, framework_record};
-use mezzo_replicated_log::{Content, Kept, MembershipChange};
+use mezzo_replicated_log::{Content, MembershipChange, RetainedEntry};
 use prost::Message;
 use serde::Serialize;
 
@@ -21,7 +21,7 @@ pub struct EntryLine {
 }
 
 impl EntryLine {
-    pub(crate) fn of(entry: &Kept, applied: u64) -> Self {
+    pub(crate) fn of(entry: &RetainedEntry, applied: u64) -> Self {
         let what = match &entry.content {
             Content::Payload(payload) => match commands(payload) {
                 Ok(commands) => commands.join("; "),
@@ -159,12 +159,12 @@ mod tests {
         ];
         let commands = kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect();
         let payload = CommandBatch { commands }.encode_to_vec();
-        let entry = Kept { index: 7, term: 2, content: Content::Payload(payload) };
+        let entry = RetainedEntry { index: 7, term: 2, content: Content::Payload(payload) };
         let line = EntryLine::of(&entry, 6);
         assert!(line.what.starts_with("place tasks f/t0 on a, f/t1 on a"), "{}", line.what);
         assert!(line.what.ends_with("f/t7 on a and 2 more; remove master 3"), "{}", line.what);
         assert!(!line.applied);
-        let bad = Kept { content: Content::Payload(b"\xff".to_vec()), ..entry };
+        let bad = RetainedEntry { content: Content::Payload(b"\xff".to_vec()), ..entry };
         assert!(EntryLine::of(&bad, 7).what.contains("cannot be decoded"));
     }
 }

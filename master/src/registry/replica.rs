@@ -10,7 +10,7 @@ use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     Command, CommandBatch, Counters, MasterRecord, PutCounters, PutMasters,
 };
-use mezzo_replicated_log::grpc::{Connecting, Peers};
+use mezzo_replicated_log::grpc::{ConnectFuture, Peers};
 use mezzo_replicated_log::{Campaigns, Config, Events, Inbox, Log, LogEvent, StateFamilies};
 use mezzo_store::Store;
 use prost::Message;
@@ -148,7 +148,7 @@ impl Replica {
         let runtime = tokio::runtime::Handle::current();
         let mut peers = None;
         let (log, events) = Log::start_with(store.store().clone(), &config, applied, |inbox| {
-            let connect = move |endpoint| -> Connecting {
+            let connect = move |endpoint| -> ConnectFuture {
                 Box::pin(connect_to_peer(endpoint, trusts_network))
             };
             Box::new(peers.insert(Peers::connecting_by(inbox, runtime, connect)).clone())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Address, Next, Pauses, Search};
+use mezzo_replicated_log_election::{Address, Pauses, Search, SearchStep};
 use tokio::time::{sleep, timeout};
 
 use super::{Api, Broken, FIRST_SEQUENCE, Link, Received, over_grpc, over_http};
@@ -82,7 +82,7 @@ impl Finder {
         self.search.begin_round(candidates);
         let mut kept: Option<ConnectError> = None;
         let mut unreachable = UnreachableAddresses::default();
-        while let Next::Try(address) = self.search.step() {
+        while let SearchStep::Try(address) = self.search.step() {
             let target = self.detector.target(&address);
             let attempt = self.subscribe::<A>(&target, subscribe.clone());
             let error = match timeout(patience, attempt).await {

@@ -13,7 +13,7 @@ use crate::address::{Address, MASTER_PORT};
 use crate::backoff::Pauses;
 use crate::error::DetectError;
 use crate::locator::{Locator, LocatorError};
-use crate::search::{Next, Search};
+use crate::search::{Search, SearchStep};
 #[cfg(feature = "zookeeper")]
 use crate::zookeeper::{MasterList, MasterListWatcher};
 #[cfg(feature = "zookeeper")]
@@ -286,18 +286,18 @@ impl LeaderSearch {
     pub async fn next(&mut self) -> Result<Address, DetectError> {
         loop {
             match self.search.step() {
-                Next::Try(address) => {
+                SearchStep::Try(address) => {
                     self.current = Some(address.clone());
                     return Ok(address);
                 }
-                Next::Ask { after } => {
+                SearchStep::Ask { after } => {
                     if !after.is_zero() {
                         let is_news = tokio::select! {
                             () = tokio::time::sleep(after) => false,
                             _ = self.detector.leader_other_than(self.first.as_ref()) => true,
                         };
                         if is_news {
-                            self.search.news();
+                            self.search.candidates_changed();
                         }
                     }
                     let candidates = self.detector.candidates().await?;

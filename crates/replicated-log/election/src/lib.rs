@@ -41,7 +41,7 @@ pub use detector::{Detector, DetectorSettings, LeaderSearch};
 pub use election::{Candidate, ElectionSettings, RaftView};
 pub use error::DetectError;
 pub use locator::{Locator, LocatorError};
-pub use search::{Next, Search};
+pub use search::{Search, SearchStep};
 #[cfg(feature = "zookeeper")]
 pub use zookeeper::{Announcer, AnnouncerSettings, AnnouncerStatus, Contender};
 pub use zookeeper_url::{BadZooKeeperUrl, ZooKeeperFlagError, ZooKeeperUrl};

@@ -17,7 +17,7 @@ const MAX_HINTS: usize = 4;
 
 /// The next action of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum SearchStep {
     /// Try this address and report the result.
     Try(Address),
     /// All known masters were tried. Wait for `after`, then fetch the masters' addresses again and pass them to
@@ -58,10 +58,10 @@ impl Search {
         }
     }
 
-    /// Returns the next action. After [`Next::Try`], call [`established`](Self::established) if that master accepted
-    /// the client, or [`refused`](Self::refused) if it is not the leader. If the master did not respond, just call
-    /// `step` again.
-    pub fn step(&mut self) -> Next {
+    /// Returns the next action. After [`SearchStep::Try`], call [`established`](Self::established) if that master
+    /// accepted the client, or [`refused`](Self::refused) if it is not the leader. If the master did not respond, just
+    /// call `step` again.
+    pub fn step(&mut self) -> SearchStep {
         let next = match self.hint.take() {
             Some(hint) => Some(hint),
             None => self.waiting.pop_front(),
@@ -70,10 +70,12 @@ impl Search {
             Some(address) => {
                 self.waiting.retain(|other| *other != address);
                 self.tried.push(address.clone());
-                Next::Try(address)
+                SearchStep::Try(address)
             }
-            None if std::mem::take(&mut self.is_urgent) => Next::Ask { after: Duration::ZERO },
-            None => Next::Ask { after: self.backoff.pause() },
+            None if std::mem::take(&mut self.is_urgent) => {
+                SearchStep::Ask { after: Duration::ZERO }
+            }
+            None => SearchStep::Ask { after: self.backoff.pause() },
         }
     }
 
@@ -134,7 +136,7 @@ impl Search {
 
     /// Records that the list of candidate masters has changed. The search drops the untried candidates and asks for the
     /// new list without a backoff delay.
-    pub fn news(&mut self) {
+    pub fn candidates_changed(&mut self) {
         self.waiting.clear();
         self.hint = None;
         self.is_urgent = true;
@@ -168,8 +170,8 @@ mod tests {
         let mut tried = Vec::new();
         loop {
             match search.step() {
-                Next::Try(address) => tried.push(address.host().to_owned()),
-                Next::Ask { after } => return (tried, after),
+                SearchStep::Try(address) => tried.push(address.host().to_owned()),
+                SearchStep::Ask { after } => return (tried, after),
             }
         }
     }
@@ -177,7 +179,7 @@ mod tests {
     #[test]
     fn tries_candidates_in_order_with_backoff_between_rounds() {
         let mut search = search();
-        assert_eq!(search.step(), Next::Ask { after: Duration::ZERO });
+        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
         for longest_ms in [4, 8, 16, 16] {
             search.begin_round(addresses("a b c"));
             let (tried, pause) = round(&mut search);
@@ -191,16 +193,16 @@ mod tests {
     fn follows_redirect_immediately_and_once_per_round() {
         let mut search = search();
         search.begin_round(addresses("a b c"));
-        assert_eq!(search.step(), Next::Try(address("a")));
+        assert_eq!(search.step(), SearchStep::Try(address("a")));
         search.refused(Some(address("c")));
-        assert_eq!(search.step(), Next::Try(address("c")));
-        assert_eq!(search.step(), Next::Try(address("b")));
+        assert_eq!(search.step(), SearchStep::Try(address("c")));
+        assert_eq!(search.step(), SearchStep::Try(address("b")));
         search.refused(Some(address("c")));
-        assert!(matches!(search.step(), Next::Ask { .. }), "c did not answer in this round");
+        assert!(matches!(search.step(), SearchStep::Ask { .. }), "c did not answer in this round");
         search.begin_round(addresses("a b c"));
-        assert_eq!(search.step(), Next::Try(address("a")));
+        assert_eq!(search.step(), SearchStep::Try(address("a")));
         search.refused(Some(address("d")));
-        assert_eq!(search.step(), Next::Try(address("d")), "also one that is in no list");
+        assert_eq!(search.step(), SearchStep::Try(address("d")), "also one that is in no list");
     }
 
     #[test]
@@ -208,10 +210,10 @@ mod tests {
         let mut search = search();
         search.begin_round(addresses("a"));
         for number in 0..=MAX_HINTS {
-            assert!(matches!(search.step(), Next::Try(_)), "{number}");
+            assert!(matches!(search.step(), SearchStep::Try(_)), "{number}");
             search.refused(Some(address(&format!("h{number}"))));
         }
-        assert!(matches!(search.step(), Next::Ask { .. }));
+        assert!(matches!(search.step(), SearchStep::Ask { .. }));
     }
 
     #[test]
@@ -220,10 +222,10 @@ mod tests {
         for seed in 0..20 {
             let mut search = Search::new(PAUSES, [seed, 0]);
             search.begin_round(addresses("a b c"));
-            assert_eq!(search.step(), Next::Try(address("a")));
+            assert_eq!(search.step(), SearchStep::Try(address("a")));
             search.established();
             search.lost(true);
-            assert_eq!(search.step(), Next::Ask { after: Duration::ZERO });
+            assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
             search.begin_round(addresses("a b c"));
             let (tried, _) = round(&mut search);
             assert_eq!((tried.len(), tried[2].as_str()), (3, "a"));
@@ -239,10 +241,10 @@ mod tests {
         search.step();
         search.established();
         search.lost(true);
-        assert_eq!(search.step(), Next::Ask { after: Duration::ZERO });
+        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
         search.begin_round(addresses("a"));
-        assert_eq!(search.step(), Next::Try(address("a")));
-        assert!(matches!(search.step(), Next::Ask { after } if !after.is_zero()));
+        assert_eq!(search.step(), SearchStep::Try(address("a")));
+        assert!(matches!(search.step(), SearchStep::Ask { after } if !after.is_zero()));
     }
 
     #[test]
@@ -252,10 +254,10 @@ mod tests {
         search.step();
         search.established();
         search.lost(false);
-        assert_eq!(search.step(), Next::Try(address("b")), "the round goes on");
+        assert_eq!(search.step(), SearchStep::Try(address("b")), "the round goes on");
         search.established();
         search.lost(false);
-        assert!(matches!(search.step(), Next::Ask { after } if !after.is_zero()));
+        assert!(matches!(search.step(), SearchStep::Ask { after } if !after.is_zero()));
     }
 
     #[test]
@@ -266,7 +268,7 @@ mod tests {
         search.established();
         search.lost(true);
         search.refused(Some(address("c")));
-        assert_eq!(search.step(), Next::Try(address("c")));
+        assert_eq!(search.step(), SearchStep::Try(address("c")));
     }
 
     #[test]
@@ -274,8 +276,8 @@ mod tests {
         let mut search = search();
         search.begin_round(addresses("a b c"));
         search.step();
-        search.news();
-        assert_eq!(search.step(), Next::Ask { after: Duration::ZERO });
+        search.candidates_changed();
+        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
     }
 
     proptest! {
@@ -287,18 +289,18 @@ mod tests {
             let mut this_round = Vec::new();
             for (kind, which) in steps {
                 match search.step() {
-                    Next::Try(address) => {
+                    SearchStep::Try(address) => {
                         prop_assert!(!this_round.contains(&address), "{address} twice");
                         this_round.push(address);
                         match kind {
                             0 => search.refused(None),
                             1 => search.refused(Some(names[which].clone())),
                             2 => { search.established(); search.lost(true); this_round.clear(); }
-                            3 => { search.news(); this_round.clear(); }
+                            3 => { search.candidates_changed(); this_round.clear(); }
                             _ => {}
                         }
                     }
-                    Next::Ask { .. } => {
+                    SearchStep::Ask { .. } => {
                         this_round.clear();
                         search.begin_round(names[..=which].to_vec());
                     }

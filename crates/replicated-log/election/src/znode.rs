@@ -17,7 +17,7 @@ use crate::announcement::NodeName;
 
 /// The owner of a znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Owner {
+pub(crate) enum ZnodeOwner {
     /// The znode was created by this master in its current ZooKeeper session.
     Us,
     /// Created by this master in an earlier session, judging by the address in the znode.
@@ -29,7 +29,7 @@ pub(crate) enum Owner {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub name: NodeName,
-    pub owner: Owner,
+    pub owner: ZnodeOwner,
 }
 
 /// The desired state of this master's znode.
@@ -96,13 +96,13 @@ impl Announcement {
     /// Returns the next action that brings this master's znode closer to the `desired` state. `nodes` are the znodes of
     /// all masters, sorted by sequence number.
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
-        let ours = |node: &&Node| node.owner == Owner::Us;
-        let place = nodes.iter().position(|node| node.owner == Owner::Us);
+        let ours = |node: &&Node| node.owner == ZnodeOwner::Us;
+        let place = nodes.iter().position(|node| node.owner == ZnodeOwner::Us);
         // If the response to a create request was lost, the retry may have created a second znode for this master.
         if let Some(second) = nodes.iter().filter(ours).nth(1) {
             return Step::Delete(second.name.clone());
         }
-        if let Some(former) = nodes.iter().find(|node| node.owner == Owner::FormerUs) {
+        if let Some(former) = nodes.iter().find(|node| node.owner == ZnodeOwner::FormerUs) {
             return Step::Delete(former.name.clone());
         }
         let Some(place) = place else {
@@ -146,18 +146,18 @@ mod tests {
         Now { mono_ns, unix_ns: 0 }
     }
 
-    fn node(sequence: u32, owner: Owner) -> Node {
+    fn node(sequence: u32, owner: ZnodeOwner) -> Node {
         let name = NodeName::parse(&format!("json.info_{sequence:010}")).expect("a name");
         Node { name, owner }
     }
 
     fn others(sequences: &[u32]) -> Vec<Node> {
-        sequences.iter().map(|sequence| node(*sequence, Owner::Other)).collect()
+        sequences.iter().map(|sequence| node(*sequence, ZnodeOwner::Other)).collect()
     }
 
     /// Returns whether `step` deletes the znode with this sequence number.
     fn deletes(step: &Step, sequence: u32) -> bool {
-        *step == Step::Delete(node(sequence, Owner::Other).name)
+        *step == Step::Delete(node(sequence, ZnodeOwner::Other).name)
     }
 
     const REST: Step = Step::Rest { until_mono_ns: None };
@@ -168,9 +168,9 @@ mod tests {
         assert_eq!(board.step(at(0), DesiredState::Away, &others(&[1])), REST);
         assert_eq!(board.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
         let mut nodes = others(&[1]);
-        nodes.push(node(2, Owner::Us));
+        nodes.push(node(2, ZnodeOwner::Us));
         assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
-        nodes.push(node(3, Owner::Us));
+        nodes.push(node(3, ZnodeOwner::Us));
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 3), "the second of ours");
         nodes.pop();
         assert!(deletes(&board.step(at(0), DesiredState::Away, &nodes), 2));
@@ -181,7 +181,7 @@ mod tests {
         let mut board = Announcement::default();
         board.begin_to_lead();
         let mut nodes = others(&[1, 2]);
-        nodes.push(node(3, Owner::Us));
+        nodes.push(node(3, ZnodeOwner::Us));
         assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 1));
         nodes.remove(0);
         assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 2));
@@ -193,11 +193,11 @@ mod tests {
     fn displaced_leader_waits_before_deleting_nodes() {
         let mut board = Announcement::default();
         board.begin_to_lead();
-        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
+        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), REST);
         // A rival leader has deleted our znode.
         assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let mut nodes = others(&[2]);
-        nodes.push(node(3, Owner::Us));
+        nodes.push(node(3, ZnodeOwner::Us));
         let until = at(5).plus(DISPUTE);
         assert_eq!(
             board.step(at(6), DesiredState::First, &nodes),
@@ -218,10 +218,10 @@ mod tests {
     fn leader_does_not_wait_after_session_loss() {
         let mut board = Announcement::default();
         board.begin_to_lead();
-        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
+        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), REST);
         board.begin_session();
         assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
-        let nodes = [node(2, Owner::Other), node(3, Owner::Us)];
+        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
         assert!(deletes(&board.step(at(6), DesiredState::First, &nodes), 2));
     }
 
@@ -229,17 +229,17 @@ mod tests {
     fn step_back_moves_node_once() {
         let mut board = Announcement::default();
         board.step_back();
-        let nodes = [node(1, Owner::Us), node(2, Owner::Other)];
+        let nodes = [node(1, ZnodeOwner::Us), node(2, ZnodeOwner::Other)];
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
         assert_eq!(board.step(at(0), DesiredState::Listed, &nodes[1..]), Step::Create);
-        let nodes = [node(2, Owner::Other), node(3, Owner::Us)];
+        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
         assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
     }
 
     #[test]
     fn deletes_own_node_from_earlier_session() {
         let mut board = Announcement::default();
-        let nodes = [node(1, Owner::FormerUs), node(2, Owner::Us)];
+        let nodes = [node(1, ZnodeOwner::FormerUs), node(2, ZnodeOwner::Us)];
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
     }
 
@@ -253,7 +253,7 @@ mod tests {
 
     impl Ensemble {
         fn step(&mut self, now: Now, who: usize, desired: DesiredState) -> Step {
-            let owner = |of: usize| if of == who { Owner::Us } else { Owner::Other };
+            let owner = |of: usize| if of == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
             let nodes = Vec::from_iter(self.nodes.iter().map(|(seq, of)| node(*seq, owner(*of))));
             let step = self.boards[who].step(now, desired, &nodes);
             match &step {

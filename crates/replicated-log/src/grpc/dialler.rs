@@ -39,7 +39,7 @@ pub(super) struct Dialler {
 }
 
 /// The outcome of a connection attempt.
-enum Ended {
+enum DialOutcome {
     /// The peer's process or log is not running.
     NotThere,
     /// The peer does not respond.
@@ -52,7 +52,7 @@ enum Ended {
     Closed,
 }
 
-impl From<Status> for Ended {
+impl From<Status> for DialOutcome {
     fn from(status: Status) -> Self {
         match status.code() {
             Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
@@ -74,8 +74,8 @@ impl Dialler {
         loop {
             let begin = Instant::now();
             match self.attempt().await {
-                Ended::Closed => return,
-                Ended::Broken => {
+                DialOutcome::Closed => return,
+                DialOutcome::Broken => {
                     was_up = true;
                     told.clear();
                     self.inbox.unreachable(self.node_id);
@@ -89,18 +89,18 @@ impl Dialler {
                         shaky = RETRY_FIRST;
                     }
                 }
-                Ended::NotThere => {
+                DialOutcome::NotThere => {
                     if std::mem::take(&mut was_up) {
                         self.inbox.lost(self.node_id);
                     }
                     self.wait(retry).await;
                     retry = RETRY_LAST.min(2 * retry);
                 }
-                Ended::Silent => {
+                DialOutcome::Silent => {
                     self.wait(retry).await;
                     retry = RETRY_LAST.min(2 * retry);
                 }
-                Ended::Refused(reason) => {
+                DialOutcome::Refused(reason) => {
                     if reason != told {
                         tracing::warn!(
                             node = self.node_id,
@@ -137,9 +137,9 @@ impl Dialler {
         self.queued_bytes.fetch_sub(message.len(), Ordering::Relaxed);
     }
 
-    async fn attempt(&mut self) -> Ended {
+    async fn attempt(&mut self) -> DialOutcome {
         let channel = match tokio::time::timeout(HANDSHAKE_TIMEOUT, (self.connector)()).await {
-            Err(_) => return Ended::Silent,
+            Err(_) => return DialOutcome::Silent,
             Ok(Err(error)) => return connect_error(&error),
             Ok(Ok(channel)) => channel,
         };
@@ -154,25 +154,25 @@ impl Dialler {
             Ok::<_, Status>((answers, welcome))
         };
         let (answers, welcome) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await {
-            Err(_) | Ok(Ok((_, None))) => return Ended::Silent,
+            Err(_) | Ok(Ok((_, None))) => return DialOutcome::Silent,
             Ok(Err(status)) => return status.into(),
             Ok(Ok((answers, Some(welcome)))) => (answers, welcome),
         };
         if let Err(reason) = receive(&self.inbox, &welcome) {
-            return Ended::Refused(reason);
+            return DialOutcome::Refused(reason);
         }
-        self.speak(is_introduced, welcome, answers, sending).await
+        self.send_queued(is_introduced, welcome, answers, sending).await
     }
 
     /// Sends the queued raft messages to the peer until the stream ends. `is_introduced` is true if this node's
     /// handshake has already told the peer this node's group id.
-    async fn speak(
+    async fn send_queued(
         &mut self,
         mut is_introduced: bool,
         mut welcome: Hello,
         mut answers: Streaming<Hello>,
         sending: mpsc::Sender<Message>,
-    ) -> Ended {
+    ) -> DialOutcome {
         let inbox = self.inbox.clone();
         let founded = inbox.founded();
         tokio::pin!(founded);
@@ -184,25 +184,25 @@ impl Dialler {
                 answer = answers.message() => match answer {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive(&self.inbox, &hello) {
-                            return Ended::Refused(reason);
+                            return DialOutcome::Refused(reason);
                         }
                         welcome = hello;
                     }
                     Err(status) if status.code() == Code::FailedPrecondition => return status.into(),
-                    Ok(None) | Err(_) => return Ended::Broken,
+                    Ok(None) | Err(_) => return DialOutcome::Broken,
                 },
                 // This node has just learned its group id, so check the peer's handshake again against that id.
                 // Cancel-safe: the same pinned future is polled in each iteration.
                 () = &mut founded, if !is_introduced && next.is_none() => {
                     is_introduced = true;
                     if let Err(reason) = receive(&self.inbox, &welcome) {
-                        return Ended::Refused(reason);
+                        return DialOutcome::Refused(reason);
                     }
                     next = Some(greeting(&self.inbox, self.node_id));
                 }
                 // Cancel-safe: `recv` loses no message.
                 message = self.messages.recv(), if next.is_none() => {
-                    let Some(message) = message else { return Ended::Closed };
+                    let Some(message) = message else { return DialOutcome::Closed };
                     self.taken(&message);
                     next = Some(Message { part: Some(message::Part::Raft(Bytes::from(message))) });
                 }
@@ -210,7 +210,7 @@ impl Dialler {
                 // space is reserved.
                 place = sending.reserve(), if next.is_some() => match (place, next.take()) {
                     (Ok(place), Some(next)) => place.send(next),
-                    _ => return Ended::Broken,
+                    _ => return DialOutcome::Broken,
                 },
             }
         }
@@ -231,19 +231,19 @@ fn greeting(inbox: &Inbox, to: u64) -> Message {
 }
 
 /// Classifies a connection error.
-fn connect_error(error: &(dyn std::error::Error + 'static)) -> Ended {
+fn connect_error(error: &(dyn std::error::Error + 'static)) -> DialOutcome {
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(error) = error.downcast_ref::<std::io::Error>() {
             return match error.kind() {
                 // No process listens at the peer's address.
-                ErrorKind::ConnectionRefused => Ended::NotThere,
+                ErrorKind::ConnectionRefused => DialOutcome::NotThere,
                 // This node does not trust the process that listens at the peer's address.
-                ErrorKind::PermissionDenied => Ended::Refused(error.to_string()),
-                _ => Ended::Silent,
+                ErrorKind::PermissionDenied => DialOutcome::Refused(error.to_string()),
+                _ => DialOutcome::Silent,
             };
         }
         cause = error.source();
     }
-    Ended::Silent
+    DialOutcome::Silent
 }

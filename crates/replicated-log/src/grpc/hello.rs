@@ -19,7 +19,7 @@ pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
         to,
         founding: founding.map(|tag| Bytes::copy_from_slice(&tag.0)).unwrap_or_default(),
         about: Bytes::copy_from_slice(&inbox.config.about),
-        life: Bytes::copy_from_slice(&inbox.life),
+        life: Bytes::copy_from_slice(&inbox.incarnation),
         absent_at: inbox.membership.borrow().absent_at(to),
     }
 }
@@ -96,11 +96,11 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
         inbox.absent_at(hello.absent_at);
     }
     if !hello.group.is_empty() {
-        inbox.meet(from, &hello.life);
-    } else if inbox.has_met(from) && !inbox.has_met_in(from, &hello.life) {
-        // The sender is a known member but sends no group id, so it has lost its log. The `has_met_in` check above
-        // excludes a process that has already sent the group id on another stream. Such a process has not lost its log:
-        // it sent this `Hello` before it learned the id, and the `Hello` arrived late.
+        inbox.record_member(from, &hello.life);
+    } else if inbox.is_known_member(from) && !inbox.is_known_incarnation(from, &hello.life) {
+        // The sender is a known member but sends no group id, so it has lost its log. The `is_known_incarnation` check
+        // above excludes a process that has already sent the group id on another stream. Such a process has not lost
+        // its log: it sent this `Hello` before it learned the id, and the `Hello` arrived late.
         return Err(format!(
             "node {from} was a member of this group but has lost its log and its record of votes; \
              let the node join again with an empty directory and a new id"

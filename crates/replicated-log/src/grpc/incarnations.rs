@@ -20,11 +20,11 @@ const NODES_MAX: usize = 64;
 /// Tracks, for each node id, the process that is currently accepted as that node.
 #[derive(Debug, Default)]
 pub(super) struct Incarnations {
-    nodes: Mutex<BTreeMap<u64, Speaker>>,
+    nodes: Mutex<BTreeMap<u64, PeerIncarnation>>,
 }
 
 #[derive(Debug)]
-struct Speaker {
+struct PeerIncarnation {
     /// The random id of the process that is currently accepted as this node. Each incoming stream watches this value to
     /// learn when another process takes over the node id.
     life: watch::Sender<Bytes>,
@@ -67,34 +67,34 @@ impl Incarnations {
         }
         let mut nodes = self.nodes();
         if nodes.len() >= NODES_MAX {
-            nodes.retain(|_, speaker| speaker.life.receiver_count() > 0);
+            nodes.retain(|_, peer| peer.life.receiver_count() > 0);
         }
         if nodes.len() >= NODES_MAX && !nodes.contains_key(from) {
             return Ok(StreamPermit { own, current: None });
         }
-        let speaker = nodes.entry(*from).or_insert_with(|| Speaker {
+        let peer = nodes.entry(*from).or_insert_with(|| PeerIncarnation {
             life: watch::Sender::new(life.clone()),
             before: Bytes::new(),
             rival: None,
         });
-        let current = speaker.life.borrow().clone();
+        let current = peer.life.borrow().clone();
         if current != *life {
-            let speaks = speaker.life.receiver_count() > 0;
-            if speaks && speaker.rival.as_ref() == Some(life) {
+            let speaks = peer.life.receiver_count() > 0;
+            if speaks && peer.rival.as_ref() == Some(life) {
                 return Err(format!(
                     "two processes run as node {from}, because the node's directory was copied; \
                      stop the process that uses the copy, delete the copy, and let that process \
                      join as a new node"
                 ));
             }
-            speaker.rival = (speaks && speaker.before == *life).then(|| current.clone());
-            speaker.before = current;
-            speaker.life.send_replace(own.clone());
+            peer.rival = (speaks && peer.before == *life).then(|| current.clone());
+            peer.before = current;
+            peer.life.send_replace(own.clone());
         }
-        Ok(StreamPermit { own, current: Some(speaker.life.subscribe()) })
+        Ok(StreamPermit { own, current: Some(peer.life.subscribe()) })
     }
 
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, Speaker>> {
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, PeerIncarnation>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

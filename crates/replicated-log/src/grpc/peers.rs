@@ -53,13 +53,13 @@ struct Shared {
 }
 
 /// A connection attempt in progress.
-pub type Connecting = Pin<Box<dyn Future<Output = Result<Channel, Error>> + Send>>;
+pub type ConnectFuture = Pin<Box<dyn Future<Output = Result<Channel, Error>> + Send>>;
 
 /// A function that opens a gRPC channel to the given endpoint.
-type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
+type Connect = dyn Fn(Endpoint) -> ConnectFuture + Send + Sync;
 
 /// Connects to one node.
-pub(super) type Connector = Arc<dyn Fn() -> Connecting + Send + Sync>;
+pub(super) type Connector = Arc<dyn Fn() -> ConnectFuture + Send + Sync>;
 
 struct Peer {
     connector: Connector,
@@ -91,7 +91,7 @@ impl Peers {
     pub fn connecting_by(
         inbox: Inbox,
         runtime: Handle,
-        connect: impl Fn(Endpoint) -> Connecting + Send + Sync + 'static,
+        connect: impl Fn(Endpoint) -> ConnectFuture + Send + Sync + 'static,
     ) -> Self {
         let connect = Arc::new(connect);
         Self { shared: Arc::new(Shared { inbox, connect, runtime, peers: Mutex::default() }) }
@@ -175,7 +175,7 @@ impl Transport for Peers {
 
 /// Sends snapshot frames on a dedicated connection, so that they do not delay raft messages.
 async fn send_state(
-    connecting: Connecting,
+    connecting: ConnectFuture,
     inbox: &Inbox,
     to: u64,
     frames: mpsc::Receiver<StateFrame>,

@@ -62,7 +62,7 @@ impl Service {
             return Err(Status::aborted(LOG_ENDED));
         }
         check(&self.inbox, &said)?;
-        self.inbox.introduced(said.from, said.about.clone());
+        self.inbox.record_metadata(said.from, said.about.clone());
         let welcome = hello(&self.inbox, said.from);
         Ok((said, welcome))
     }
@@ -324,7 +324,7 @@ mod tests {
         stage.greet(said(&[7; 16])).await.expect("a member");
         // Wait until the store has the record of node 2: the store may delay an unsynced write while the disk is
         // busy.
-        while !stage.log.inbox().has_met(2) {
+        while !stage.log.inbox().is_known_member(2) {
             tokio::task::yield_now().await;
         }
         let refused = stage.greet(said(&[])).await.expect_err("refused");
@@ -337,23 +337,23 @@ mod tests {
         stage.greet(living(&[], &life)).await.expect("the same process");
         let another = Bytes::from_static(&[2; 16]);
         stage.greet(living(&[], &another)).await.expect_err("another process");
-        assert!(!stage.log.inbox().has_met(3));
+        assert!(!stage.log.inbox().is_known_member(3));
     }
 
     #[tokio::test]
     async fn stores_peer_metadata_within_limits() {
         let mut stage = Stage::new().await;
-        let heard = stage.log.heard();
+        let peer_metadata = stage.log.peer_metadata();
         let telling = |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..said(&[]) };
         for (about, known) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")] {
             let _stream = stage.greet(telling(about)).await.expect("let in");
-            assert_eq!(heard.borrow().get(&2).map(|about| &about[..]), Some(known));
+            assert_eq!(peer_metadata.borrow().get(&2).map(|about| &about[..]), Some(known));
         }
         for node_id in 3..100 {
-            stage.log.inbox().introduced(node_id, Bytes::new());
+            stage.log.inbox().record_metadata(node_id, Bytes::new());
         }
-        assert!(heard.borrow().len() <= 8 * crate::MAX_MEMBERS);
-        assert!(heard.borrow().contains_key(&2), "a member is not forgotten");
+        assert!(peer_metadata.borrow().len() <= 8 * crate::MAX_MEMBERS);
+        assert!(peer_metadata.borrow().contains_key(&2), "a member is not forgotten");
     }
 
     #[tokio::test]

@@ -8,7 +8,7 @@ use crate::error::LogError;
 
 /// Divisor of the election timeout. If the leader is lost and another node has already asked for this node's vote, this
 /// node delays its own campaign by that fraction of the timeout, so that the other node can win first.
-const PATIENCE: usize = 50;
+const CAMPAIGN_DELAY_DIVISOR: usize = 50;
 
 impl Node {
     /// Starts an election, unless this node is the leader or not a voter. If this node is the only voter, it wins
@@ -46,8 +46,9 @@ impl Node {
         }
         self.raw.raft.leader_id = raft::INVALID_ID;
         let ignored = self.ignored.take();
-        let patience = ignored.as_ref().map_or(0, |_| self.config.election_ticks / PATIENCE);
-        self.election.hurry(ticks + patience);
+        let delay =
+            ignored.as_ref().map_or(0, |_| self.config.election_ticks / CAMPAIGN_DELAY_DIVISOR);
+        self.election.campaign_early(ticks + delay);
         if let Some(request) = ignored {
             let from = request.from;
             // Pass the saved pre-vote request to raft again, now that this node has no leader. If raft rejects the
@@ -85,8 +86,8 @@ impl Node {
     }
 
     /// Returns whether an election is scheduled to start before the election timeout; see [`Node::forget_leader`].
-    pub fn is_hurried(&self) -> bool {
-        self.election.is_hurried()
+    pub fn campaigns_early(&self) -> bool {
+        self.election.campaigns_early()
     }
 
     /// Returns a seeded random number of ticks from 1 to `limit`.

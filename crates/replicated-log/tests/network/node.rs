@@ -14,7 +14,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
 
 const STATE: &str = "state";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A test node. It applies each committed payload by storing the payload as a key.
 pub struct Node {
@@ -56,7 +56,7 @@ pub fn listeners(ids: &[u64]) -> (BTreeMap<u64, TcpListener>, Addresses) {
 }
 
 pub fn listen(address: &str) -> TcpListener {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match TcpListener::bind(address) {
             Ok(listener) => return listener,
@@ -168,8 +168,8 @@ impl Node {
     /// Proposes a payload and waits until it is committed.
     pub fn commit(&self, token: u64) {
         self.log().propose(token, payload(token).into_bytes()).expect("runs");
-        let deadline = Instant::now() + PATIENCE;
-        while self.seen.recv_timeout(PATIENCE).expect("events") != token {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while self.seen.recv_timeout(TEST_TIMEOUT).expect("events") != token {
             assert!(Instant::now() < deadline);
         }
     }
@@ -189,7 +189,7 @@ pub fn payload(token: u64) -> String {
 }
 
 pub fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::yield_now();

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use mezzo_access::AuthChannel;
-use mezzo_replicated_log_election::{Next, Pauses, Search};
+use mezzo_replicated_log_election::{Pauses, Search, SearchStep};
 use tonic::{Code, Status};
 
 use crate::backoff::random_seed;
@@ -61,7 +61,7 @@ impl Leader {
         let Ok(candidates) = self.detector.candidates().await else { return Err(refusal) };
         search.begin_round(candidates);
         search.refused(leader_of(&refusal));
-        while let Next::Try(address) = search.step() {
+        while let SearchStep::Try(address) = search.step() {
             let Ok(channel) = self.detector.target(&address).connect().await else { continue };
             match call(channel.clone()).await {
                 Err(status) if is_refusal(&status) => {

@@ -12,7 +12,7 @@ use mezzo_types::{IdSource, Now};
 
 use super::{Candidate, Effect, Election, ElectionSettings, Input, RaftView};
 use crate::announcement::NodeName;
-use crate::znode::{Announcement, DesiredState, Node as AnnouncementNode, Owner, Step};
+use crate::znode::{Announcement, DesiredState, Node as AnnouncementNode, Step, ZnodeOwner};
 
 const STEP: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT_STEPS: u64 = 20;
@@ -228,7 +228,7 @@ impl World {
             self.nodes[who].election.handle(now, Input::Order(None));
             return;
         }
-        let owner = |of: usize| if of == who { Owner::Us } else { Owner::Other };
+        let owner = |of: usize| if of == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
         let name =
             |number: u32| NodeName::parse(&format!("json.info_{number:010}")).expect("a name");
         let nodes = Vec::from_iter(

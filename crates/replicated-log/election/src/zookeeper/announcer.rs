@@ -15,7 +15,7 @@ use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
 use crate::backoff::Backoff;
 use crate::election::Candidate;
-use crate::znode::{Announcement, DesiredState, Node, Owner, Step};
+use crate::znode::{Announcement, DesiredState, Node, Step, ZnodeOwner};
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Maximum number of znodes that are read under the masters' path; further znodes are ignored. No cluster has this many
@@ -81,7 +81,7 @@ impl Announcer {
     pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: AnnouncerSettings) -> Self {
         let (requests, noted) = watch::channel(Requests::default());
         let (teller, status) = watch::channel(AnnouncerStatus::default());
-        let keeper = Keeper {
+        let keeper = AnnouncerTask {
             url,
             address: announcement::address(info),
             content: announcement::content(info),
@@ -141,7 +141,7 @@ impl Announcer {
     }
 }
 
-struct Keeper {
+struct AnnouncerTask {
     url: ZooKeeperUrl,
     address: Option<Address>,
     content: Vec<u8>,
@@ -163,7 +163,7 @@ struct Keeper {
 /// The [`Announcer`] was dropped.
 struct HandleGone;
 
-impl Keeper {
+impl AnnouncerTask {
     async fn run(mut self) {
         loop {
             let opened = {
@@ -195,13 +195,13 @@ impl Keeper {
         self.board.begin_session();
         self.must_protect = self.url.user().is_some();
         loop {
-            match self.tend(client, &mut steps).await {
+            match self.reconcile_znode(client, &mut steps).await {
                 Ok(()) => {}
-                Err(Interrupted::HandleGone) => {
+                Err(StepError::HandleGone) => {
                     self.remove_ours(client).await;
                     return Err(HandleGone);
                 }
-                Err(Interrupted::By(error)) => {
+                Err(StepError::By(error)) => {
                     let trouble = SessionError::of(&error, &self.url);
                     let is_over = matches!(trouble, SessionError::Over(_));
                     let is_cut = matches!(trouble, SessionError::Cut(_));
@@ -223,7 +223,7 @@ impl Keeper {
 
     /// Reads the masters' znodes. Then creates or deletes one znode to bring this master's znode closer to its desired
     /// state, or waits for a change if there is nothing to do.
-    async fn tend(&mut self, client: &Client, steps: &mut u32) -> Result<(), Interrupted> {
+    async fn reconcile_znode(&mut self, client: &Client, steps: &mut u32) -> Result<(), StepError> {
         let requests = *self.requests.borrow_and_update();
         if requests.leads != self.noted.leads {
             self.board.begin_to_lead();
@@ -239,11 +239,11 @@ impl Keeper {
             self.publish(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),
-                Err(_) => Err(Interrupted::HandleGone),
+                Err(_) => Err(StepError::HandleGone),
             };
         };
         if self.must_protect {
-            protection::protect(client, &self.url).await.map_err(Interrupted::By)?;
+            protection::protect(client, &self.url).await.map_err(StepError::By)?;
             self.must_protect = false;
             // Protecting the path may have deleted znodes, so read them again.
             return Ok(());
@@ -257,7 +257,7 @@ impl Keeper {
         } else {
             *steps += 1;
             if *steps > MAX_STEPS {
-                self.pause().await.map_err(|HandleGone| Interrupted::HandleGone)?;
+                self.pause().await.map_err(|HandleGone| StepError::HandleGone)?;
             }
         }
         match step {
@@ -265,25 +265,25 @@ impl Keeper {
                 let acl = protection::acl(&self.url);
                 let options = CreateMode::EphemeralSequential.with_acls(Acls::new(&acl));
                 let path = format!("{}/{PREFIX}", self.url.path());
-                client.create(&path, &self.content, &options).await.map_err(Interrupted::By)?;
+                client.create(&path, &self.content, &options).await.map_err(StepError::By)?;
                 Ok(())
             }
             Step::Delete(name) => match client.delete(&self.path_of(&name), None).await {
                 Ok(()) | Err(Error::NoNode) => Ok(()),
-                Err(error) => Err(Interrupted::By(error)),
+                Err(error) => Err(StepError::By(error)),
             },
             Step::Rest { until_mono_ns } => {
                 let until = until_mono_ns.map(|ns| self.zero + Duration::from_nanos(ns));
                 tokio::select! {
-                    // All arms are cancel-safe: they only wait for a change, and the next call to `tend` reads the
-                    // znodes and the requests again.
+                    // All arms are cancel-safe: they only wait for a change, and the next call to `reconcile_znode`
+                    // reads the znodes and the requests again.
                     _ = changed.changed() => Ok(()),
                     () = session::cut(client) => {
-                        Err(Interrupted::By(Error::ConnectionLoss))
+                        Err(StepError::By(Error::ConnectionLoss))
                     }
                     changed = self.requests.changed() => match changed {
                         Ok(()) => Ok(()),
-                        Err(_) => Err(Interrupted::HandleGone),
+                        Err(_) => Err(StepError::HandleGone),
                     },
                     () = sleep_until(until) => Ok(()),
                 }
@@ -298,17 +298,17 @@ impl Keeper {
         &mut self,
         client: &Client,
         desired: DesiredState,
-    ) -> Result<Option<(Vec<Node>, Vec<Option<Address>>, OneshotWatcher)>, Interrupted> {
+    ) -> Result<Option<(Vec<Node>, Vec<Option<Address>>, OneshotWatcher)>, StepError> {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
             Err(Error::NoNode) if desired == DesiredState::Away => return Ok(None),
             Err(Error::NoNode) => {
                 let acl = protection::acl(&self.url);
                 let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
-                client.mkdir(self.url.path(), &options).await.map_err(Interrupted::By)?;
-                client.list_and_watch_children(self.url.path()).await.map_err(Interrupted::By)?
+                client.mkdir(self.url.path(), &options).await.map_err(StepError::By)?;
+                client.list_and_watch_children(self.url.path()).await.map_err(StepError::By)?
             }
-            Err(error) => return Err(Interrupted::By(error)),
+            Err(error) => return Err(StepError::By(error)),
         };
         let mut nodes = Vec::new();
         let mut addresses = Vec::new();
@@ -318,18 +318,18 @@ impl Keeper {
             }
             let path = self.path_of(&name);
             let Some((content, stat)) =
-                session::read_ephemeral(client, &path).await.map_err(Interrupted::By)?
+                session::read_ephemeral(client, &path).await.map_err(StepError::By)?
             else {
-                self.remove_stray(client, name).await.map_err(Interrupted::By)?;
+                self.remove_stray(client, name).await.map_err(StepError::By)?;
                 continue;
             };
             let address = name.read(&content).as_ref().and_then(announcement::address);
             let owner = if stat.ephemeral_owner == client.session_id().0 {
-                Owner::Us
+                ZnodeOwner::Us
             } else if address.is_some() && address == self.address {
-                Owner::FormerUs
+                ZnodeOwner::FormerUs
             } else {
-                Owner::Other
+                ZnodeOwner::Other
             };
             nodes.push(Node { name, owner });
             addresses.push(address);
@@ -362,7 +362,7 @@ impl Keeper {
     /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.
     async fn remove_ours(&mut self, client: &Client) {
         if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Away).await {
-            for node in nodes.iter().filter(|node| node.owner == Owner::Us) {
+            for node in nodes.iter().filter(|node| node.owner == ZnodeOwner::Us) {
                 // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session ends.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
             }
@@ -416,14 +416,14 @@ impl Keeper {
 }
 
 /// Reason why a step was not completed.
-enum Interrupted {
+enum StepError {
     By(Error),
     HandleGone,
 }
 
 fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
     let place =
-        |(node, address): (&Node, _)| Candidate { address, is_ours: node.owner == Owner::Us };
+        |(node, address): (&Node, _)| Candidate { address, is_ours: node.owner == ZnodeOwner::Us };
     nodes.iter().zip(addresses).map(place).collect()
 }
 

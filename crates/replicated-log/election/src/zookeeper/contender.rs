@@ -48,7 +48,7 @@ impl Contender {
         let election = Election::new(election, board.seed);
         // Wait two session timeouts before warning that there is no leader: a dead leader's znode stays first until its
         // session times out.
-        let patience = board.session_timeout.saturating_mul(2);
+        let warn_after = board.session_timeout.saturating_mul(2);
         let board = Announcer::start(url, info, board);
         board.follow();
         let status = board.status();
@@ -56,7 +56,7 @@ impl Contender {
         // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
         // is 1 and further signals are dropped.
         let (teller, turns) = mpsc::channel(1);
-        let task = tokio::spawn(compete(election, board, views, teller, patience));
+        let task = tokio::spawn(compete(election, board, views, teller, warn_after));
         Contender { raft, turns, status, task }
     }
 
@@ -90,13 +90,13 @@ impl Contender {
     }
 }
 
-/// Runs the election. Logs a warning if another znode stays first for `patience` while there is no leader.
+/// Runs the election. Logs a warning if another znode stays first for `warn_after` while there is no leader.
 async fn compete(
     mut election: Election,
     board: Announcer,
     mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
-    patience: Duration,
+    warn_after: Duration,
 ) {
     let zero = Instant::now();
     let mut status = board.status();
@@ -132,7 +132,7 @@ async fn compete(
         let first = status.borrow().order.as_ref().and_then(|order| order.first().cloned());
         let first = first.filter(|first| is_leaderless && !first.is_ours);
         if first != awaited {
-            warn_at = first.as_ref().and_then(|_| Instant::now().checked_add(patience));
+            warn_at = first.as_ref().and_then(|_| Instant::now().checked_add(warn_after));
             awaited = first;
         }
         let mono_ns = u64::try_from(zero.elapsed().as_nanos()).unwrap_or(u64::MAX);

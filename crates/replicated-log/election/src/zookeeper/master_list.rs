@@ -135,7 +135,7 @@ impl Watcher {
             Err(Error::NoNode) => {
                 let (stat, appeared) = client.check_and_watch_stat(self.url.path()).await?;
                 if stat.is_none() {
-                    self.saw(Vec::new(), None);
+                    self.publish_masters(Vec::new(), None);
                     appeared.changed().await;
                 }
                 return Ok(());
@@ -163,7 +163,7 @@ impl Watcher {
                 unverified = Some(address);
             }
         }
-        self.saw(masters, unverified);
+        self.publish_masters(masters, unverified);
         changed.changed().await;
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Watcher {
     }
 
     /// Publishes the list of masters. `unverified` is the first master that was left out for lack of verification.
-    fn saw(&self, masters: Vec<Address>, unverified: Option<Address>) {
+    fn publish_masters(&self, masters: Vec<Address>, unverified: Option<Address>) {
         self.sender.send_if_modified(|master_list| {
             let mut now = MasterList {
                 is_current: !masters.is_empty(),

@@ -4,24 +4,24 @@ use std::collections::VecDeque;
 
 /// Pending proposals, ordered by term and then by index.
 #[derive(Debug, Default)]
-pub(crate) struct Pending {
-    proposals: VecDeque<Proposed>,
+pub(crate) struct PendingProposals {
+    proposals: VecDeque<PendingProposal>,
 }
 
 #[derive(Debug)]
-struct Proposed {
+struct PendingProposal {
     index: u64,
     term: u64,
     token: u64,
 }
 
-impl Pending {
+impl PendingProposals {
     pub fn len(&self) -> usize {
         self.proposals.len()
     }
 
     pub fn push(&mut self, index: u64, term: u64, token: u64) {
-        self.proposals.push_back(Proposed { index, term, token });
+        self.proposals.push_back(PendingProposal { index, term, token });
     }
 
     /// Returns the token of the proposal that became the committed entry (`index`, `term`), if any.
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     fn check(
-        pending: &mut Pending,
+        pending: &mut PendingProposals,
         entry: (u64, u64),
         expected: Option<u64>,
         expected_dropped: &[u64],
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn each_proposal_is_answered_once() {
-        let mut pending = Pending::default();
+        let mut pending = PendingProposals::default();
         for (index, term) in [(3, 1), (4, 1), (5, 1), (5, 4), (6, 4), (7, 4)] {
             pending.push(index, term, 10 * term + index);
         }
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn snapshot_keeps_later_proposals() {
-        let mut pending = Pending::default();
+        let mut pending = PendingProposals::default();
         for index in 3..7 {
             pending.push(index, 1, index);
         }
