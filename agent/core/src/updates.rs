@@ -8,7 +8,7 @@ use mezzo_proto::internal::v1::{Acknowledge, StatusUpdate, agent_to_master};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Source;
-use mezzo_status_updates::Acknowledged;
+use mezzo_status_updates::AcknowledgeOutcome;
 use mezzo_types::{Now, Position, Uuid16, is_terminal};
 
 pub(crate) use self::backlog::{UpdateRecords, Updates};
@@ -120,8 +120,8 @@ impl Core {
         };
         self.statistics.acknowledgements_valid += 1;
         match outcome {
-            Acknowledged::Duplicate => {}
-            Acknowledged::Advanced => {
+            AcknowledgeOutcome::Duplicate => {}
+            AcknowledgeOutcome::Advanced => {
                 let in_task_record = changes.is_empty();
                 // Rewrite the task record if the acknowledged update is stored inside it. Also rewrite it if no
                 // unacknowledged update is left, because then only the task record can hold the task's latest status.
@@ -131,7 +131,7 @@ impl Core {
                 self.output.persist(changes);
                 self.report_postponed_check(now, &key);
             }
-            Acknowledged::Closed => {
+            AcknowledgeOutcome::Closed => {
                 // The acknowledgement may have overtaken a kill. The agent would answer that kill with TASK_DROPPED,
                 // and the master would apply the answer to a new task that reuses the id.
                 self.link.discard_deferred_kills(&key);

@@ -20,4 +20,6 @@ mod streams;
 pub use backoff::Backoff;
 pub use invariants::Violation;
 pub use stream::{REMEMBERED_ACKNOWLEDGEMENTS, Update};
-pub use streams::{Acknowledged, Effect, InvalidAcknowledgement, PushError, Pushed, UpdateStreams};
+pub use streams::{
+    AcknowledgeOutcome, Effect, InvalidAcknowledgement, PushError, PushOutcome, UpdateStreams,
+};

@@ -28,7 +28,7 @@ pub enum Effect<K, B> {
 
 /// The result of pushing an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pushed {
+pub enum PushOutcome {
     /// The update was queued.
     Queued,
     /// The update was pushed before.
@@ -44,7 +44,7 @@ pub enum PushError {
 
 /// The result of a valid acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Acknowledged {
+pub enum AcknowledgeOutcome {
     /// The update left the queue; the stream goes on.
     Advanced,
     /// The update was terminal, and the stream was removed.
@@ -88,11 +88,11 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
     ///
     /// # Errors
     /// The stream already has a different terminal update.
-    pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<Pushed, PushError> {
+    pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<PushOutcome, PushError> {
         let first_wait = self.backoff.first;
         let stream = self.streams.entry(key.clone()).or_insert_with(|| Stream::new(first_wait));
         if stream.knows(update.uuid) {
-            return Ok(Pushed::Duplicate);
+            return Ok(PushOutcome::Duplicate);
         }
         if stream.ending {
             return Err(PushError::AfterTerminal);
@@ -105,7 +105,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         } else if stream.ending {
             self.retry_soon(now, key);
         }
-        Ok(Pushed::Queued)
+        Ok(PushOutcome::Queued)
     }
 
     fn retry_soon(&mut self, now: Now, key: K) {
@@ -127,10 +127,10 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         now: Now,
         key: &K,
         uuid: Uuid16,
-    ) -> Result<Acknowledged, InvalidAcknowledgement> {
+    ) -> Result<AcknowledgeOutcome, InvalidAcknowledgement> {
         let stream = self.streams.get_mut(key).ok_or(InvalidAcknowledgement::UnknownStream)?;
         if stream.acknowledged.contains(&uuid) {
-            return Ok(Acknowledged::Duplicate);
+            return Ok(AcknowledgeOutcome::Duplicate);
         }
         let first = stream.queue.front().ok_or(InvalidAcknowledgement::NothingInFlight)?;
         if first.uuid != uuid {
@@ -147,10 +147,10 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
         if terminal {
             self.streams.remove(key);
-            return Ok(Acknowledged::Closed);
+            return Ok(AcknowledgeOutcome::Closed);
         }
         self.send_first(now, key);
-        Ok(Acknowledged::Advanced)
+        Ok(AcknowledgeOutcome::Advanced)
     }
 
     /// Records a new connection to the receiver, and sends the first update of every stream.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use mezzo_status_updates::{
-    Acknowledged, Backoff, Effect, InvalidAcknowledgement, PushError, Pushed, Update, UpdateStreams,
+    AcknowledgeOutcome, Backoff, Effect, InvalidAcknowledgement, PushError, PushOutcome, Update,
+    UpdateStreams,
 };
 use mezzo_types::{Now, Uuid16};
 
@@ -43,11 +44,11 @@ fn sent(streams: &mut Streams) -> Vec<u32> {
 fn one_update_is_in_flight_and_the_next_follows_its_acknowledgement() {
     let mut streams = connected();
     for n in 1..=2 {
-        assert_eq!(streams.push(START, "a", update(n)), Ok(Pushed::Queued));
+        assert_eq!(streams.push(START, "a", update(n)), Ok(PushOutcome::Queued));
     }
     streams.push(START, "b", update(9)).unwrap();
     assert_eq!(sent(&mut streams), [1, 9]);
-    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(Acknowledged::Advanced));
+    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(AcknowledgeOutcome::Advanced));
     assert_eq!(sent(&mut streams), [2]);
     assert_eq!(streams.pending(&"a").map(|u| u.body).collect::<Vec<_>>(), [2]);
 }
@@ -111,7 +112,7 @@ fn the_acknowledged_terminal_update_closes_the_stream() {
     let mut streams = connected();
     streams.push(START, "a", ending(1)).unwrap();
     assert_eq!(streams.push(START, "a", update(2)), Err(PushError::AfterTerminal));
-    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(Acknowledged::Closed));
+    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(AcknowledgeOutcome::Closed));
     assert!(streams.is_empty());
     assert_eq!(
         streams.acknowledge(START, &"a", uuid(1)),
@@ -124,10 +125,10 @@ fn the_acknowledged_terminal_update_closes_the_stream() {
 fn ignores_duplicate_updates_and_acknowledgements() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
-    assert_eq!(streams.push(START, "a", update(1)), Ok(Pushed::Duplicate));
+    assert_eq!(streams.push(START, "a", update(1)), Ok(PushOutcome::Duplicate));
     streams.acknowledge(START, &"a", uuid(1)).unwrap();
-    assert_eq!(streams.push(START, "a", update(1)), Ok(Pushed::Duplicate));
-    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(Acknowledged::Duplicate));
+    assert_eq!(streams.push(START, "a", update(1)), Ok(PushOutcome::Duplicate));
+    assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(AcknowledgeOutcome::Duplicate));
     assert_eq!(sent(&mut streams), [1]);
 }
 

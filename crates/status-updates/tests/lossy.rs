@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use mezzo_status_updates::{Acknowledged, Backoff, Effect, Update, UpdateStreams};
+use mezzo_status_updates::{AcknowledgeOutcome, Backoff, Effect, Update, UpdateStreams};
 use mezzo_types::{IdSource, Now, Uuid16};
 use proptest::prelude::*;
 
@@ -85,8 +85,8 @@ impl World {
         }
         while let Some((key, uuid)) = self.to_sender.pop_front() {
             match self.streams.acknowledge(self.now, &key, uuid) {
-                Ok(Acknowledged::Duplicate) => continue,
-                Ok(Acknowledged::Advanced | Acknowledged::Closed) => {
+                Ok(AcknowledgeOutcome::Duplicate) => continue,
+                Ok(AcknowledgeOutcome::Advanced | AcknowledgeOutcome::Closed) => {
                     let first = self.stored.get_mut(&key).and_then(VecDeque::pop_front).unwrap();
                     assert_eq!(first.uuid, uuid);
                 }

@@ -10,7 +10,7 @@ use mezzo_proto::internal::v1::{
 };
 use mezzo_proto::storage::v1::{OperationRecord, ResourcesRecord};
 use mezzo_proto::v1;
-use mezzo_status_updates::{Acknowledged, Effect as StreamEffect, Update, UpdateStreams};
+use mezzo_status_updates::{AcknowledgeOutcome, Effect as StreamEffect, Update, UpdateStreams};
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{Now, Position, Resource, ResourceOperation, Resources, Uuid16};
 
@@ -188,11 +188,11 @@ impl Operations {
         now: Now,
         message: &AcknowledgeOperation,
         output: &mut Output,
-    ) -> Option<Acknowledged> {
+    ) -> Option<AcknowledgeOutcome> {
         let uuid = Uuid16::from_slice(&message.operation_uuid)?;
         let status = Uuid16::from_slice(&message.status_uuid)?;
         let outcome = self.updates.acknowledge(now, &uuid, status).ok()?;
-        if outcome == Acknowledged::Closed {
+        if outcome == AcknowledgeOutcome::Closed {
             self.by_uuid.remove(&uuid);
             output.persist(vec![Change::DeleteOperation(uuid)]);
             output.view(ViewChange::OperationGone(uuid));

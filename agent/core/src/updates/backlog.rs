@@ -11,7 +11,7 @@ use mezzo_proto::internal::v1::{StatusUpdate, agent_to_master};
 use mezzo_proto::storage::v1::UpdateRecord;
 use mezzo_proto::{memory_of, v1};
 use mezzo_status_updates::{
-    Acknowledged, Backoff, Effect as StreamEffect, Pushed, Update, UpdateStreams,
+    AcknowledgeOutcome, Backoff, Effect as StreamEffect, PushOutcome, Update, UpdateStreams,
 };
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position, TaskId, Uuid16, is_terminal};
@@ -163,7 +163,7 @@ impl Updates {
         let (terminal, bytes) = (is_terminal(status.state()), memory_of(&status));
         let body = Pending { status: Box::new(status), after, number, bytes };
         let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
-            == Ok(Pushed::Queued);
+            == Ok(PushOutcome::Queued);
         if queued {
             self.memory.take(&key.0, principal, bytes);
         }
@@ -203,11 +203,11 @@ impl Updates {
         key: &TaskKey,
         uuid: &[u8],
         changes: &mut Vec<Change>,
-    ) -> Option<Acknowledged> {
+    ) -> Option<AcknowledgeOutcome> {
         let first = self.streams.pending(key).next().map(|update| &update.body);
         let (number, bytes) = first.map_or((None, 0), |first| (first.number, first.bytes));
         let outcome = self.streams.acknowledge(now, key, Uuid16::from_slice(uuid)?).ok()?;
-        if outcome != Acknowledged::Duplicate {
+        if outcome != AcknowledgeOutcome::Duplicate {
             self.memory.give_back(&key.0, bytes);
             changes.extend(number.map(|number| delete_update(key, number)));
         }
