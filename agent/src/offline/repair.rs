@@ -12,7 +12,7 @@ use mezzo_proto::storage::v1::{
     ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
-use mezzo_store::{Records as Saved, RepairReport, Salvage, SalvageError};
+use mezzo_store::{FamilyContents as Saved, RepairReport, Salvage, SalvageError};
 use prost::Message;
 
 use crate::checkpoint::{

@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 
-use mezzo_store::{Batch, Store, Unsynced, WriteError};
+use mezzo_store::{Batch, Store, UnsyncedWrite, WriteError};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
@@ -202,7 +202,7 @@ impl LogStorage {
         &mut self,
         entries: Vec<Entry>,
         hard_state: Option<&HardState>,
-    ) -> Result<Unsynced, WriteError> {
+    ) -> Result<UnsyncedWrite, WriteError> {
         let mut batch = Batch::new();
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();

@@ -78,14 +78,14 @@ impl DiskSpace {
 
     /// Returns whether there is enough free space to resume accepting new work: 25 % more than the threshold at which
     /// work is rejected (`headroom`). The margin prevents flapping.
-    fn is_comfortable(self) -> bool {
+    fn is_above_resume_threshold(self) -> bool {
         self.free >= self.headroom() + self.headroom() / 4 && !self.lacks_inodes
     }
 }
 
 /// Returns whether the file system of `dir` has less free space than a store needs to resume accepting new work.
 pub fn is_low_on_space(dir: &Path) -> bool {
-    DiskSpace::of(dir).is_some_and(|room| !room.is_comfortable())
+    DiskSpace::of(dir).is_some_and(|room| !room.is_above_resume_threshold())
 }
 
 /// The error for new work that is rejected for lack of disk space.
@@ -162,7 +162,7 @@ impl SpaceMonitor {
         let low = full
             || room.lacks_inodes
             || room.free < room.headroom()
-            || was_low && !room.is_comfortable();
+            || was_low && !room.is_above_resume_threshold();
         let shortage = Shortage {
             dir: self.dir.clone(),
             free: room.free,

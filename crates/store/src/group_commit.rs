@@ -21,7 +21,7 @@ use crate::batch::{Batch, BatchOp};
 use crate::directory::DirectoryIdentity;
 use crate::disk_space::{Shortage, SpaceMonitor, is_low_on_space};
 use crate::error::{OutOfSpace, WriteError};
-use crate::held::{Held, Notice};
+use crate::held_batches::{HeldBatches, WriteNotification};
 use crate::layout::{SYNCED_KEY, synced_value};
 use crate::preallocation;
 use crate::sync_latency::{Slowness, SyncLatency};
@@ -32,7 +32,7 @@ pub const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// If a sync runs for longer than this, new batches are held in memory for the sync thread to write later. The kernel
 /// may block appends to the file for the whole sync, which would block the writers.
-const SYNC_PATIENCE: Duration = Duration::from_millis(50);
+const SYNC_STALL_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// Interval between attempts to resume writing while the disk is full. RocksDB itself checks for free space every five
 /// seconds.
@@ -79,7 +79,7 @@ pub(crate) struct GroupCommit {
 }
 
 /// The outcome of a sync.
-enum Synced {
+enum SyncOutcome {
     /// The sync succeeded. Holds the sequence number of the last durable write.
     To(u64),
     Lacks(OutOfSpace),
@@ -90,7 +90,7 @@ struct State {
     /// Time of the oldest write for which no sync has started yet.
     dirty_since: Option<Instant>,
     waiting: Vec<Callback>,
-    held: Held,
+    held: HeldBatches,
     /// True while the sync thread writes the batches that were queued in memory because the disk was full or slow. New
     /// batches are queued behind them, to keep the order of writes.
     draining: bool,
@@ -119,7 +119,10 @@ impl State {
         self.draining
             || self.full_since.is_some()
             || !self.held.is_empty()
-            || self.latency.waiting(Instant::now()).is_some_and(|waiting| waiting > SYNC_PATIENCE)
+            || self
+                .latency
+                .waiting(Instant::now())
+                .is_some_and(|waiting| waiting > SYNC_STALL_THRESHOLD)
     }
 }
 
@@ -179,15 +182,19 @@ impl GroupCommit {
         WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
     }
 
-    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notice` for the caller to handle.
-    /// If the batch must be held in memory instead, stores `notice` with the batch and returns `None`.
-    pub fn log(&self, batch: Batch, notice: Notice) -> Result<Option<Notice>, WriteError> {
+    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notification` for the caller to
+    /// handle. If the batch must be held in memory instead, stores `notification` with the batch and returns `None`.
+    pub fn log(
+        &self,
+        batch: Batch,
+        notification: WriteNotification,
+    ) -> Result<Option<WriteNotification>, WriteError> {
         let mut state = self.state();
         if let Some(first) = &state.failure {
             return Err(self.refusing(first));
         }
         if state.holds() {
-            return self.hold(state, batch, notice);
+            return self.hold(state, batch, notification);
         }
         let mark = state.take_mark();
         drop(state);
@@ -200,16 +207,16 @@ impl GroupCommit {
         match logged {
             Ok(()) => {
                 self.writes.fetch_add(1, Ordering::Relaxed);
-                Ok(Some(notice))
+                Ok(Some(notification))
             }
             Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
-                self.hold(self.state(), batch, notice)
+                self.hold(self.state(), batch, notification)
             }
             Err(error) => {
                 let out_of_space = self.out_of_space(error)?;
                 let mut state = self.state();
                 self.enter_full(&mut state, out_of_space);
-                self.hold(state, batch, notice)
+                self.hold(state, batch, notification)
             }
         }
     }
@@ -218,9 +225,9 @@ impl GroupCommit {
         &self,
         mut state: MutexGuard<'_, State>,
         batch: Batch,
-        notice: Notice,
-    ) -> Result<Option<Notice>, WriteError> {
-        match state.held.push(batch, notice) {
+        notification: WriteNotification,
+    ) -> Result<Option<WriteNotification>, WriteError> {
+        match state.held.push(batch, notification) {
             Ok(()) => {
                 self.note_slowness(&mut state);
                 drop(state);
@@ -375,11 +382,11 @@ impl GroupCommit {
                 state = self.state();
                 self.took(&mut state, began);
                 match outcome {
-                    Ok(Synced::To(sequence)) => {
+                    Ok(SyncOutcome::To(sequence)) => {
                         state.synced_sequence = state.synced_sequence.max(sequence);
                         Ok(())
                     }
-                    Ok(Synced::Lacks(out_of_space)) => {
+                    Ok(SyncOutcome::Lacks(out_of_space)) => {
                         // The disk is full, so this sync must be repeated. Put the callbacks of the writers that waited
                         // for this sync back at the front of the queue, so that writers are still notified in order.
                         self.enter_full(&mut state, out_of_space);
@@ -403,7 +410,7 @@ impl GroupCommit {
 
     /// Syncs the WAL. If `looks` is true, also checks that the store's directory still exists, deletes or recreates the
     /// reserve file (space kept for a full disk), and extends the WAL file to its preallocated size.
-    fn sync(&self, looks: bool) -> Result<Synced, WriteError> {
+    fn sync(&self, looks: bool) -> Result<SyncOutcome, WriteError> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let sequence = self.db.latest_sequence_number();
         mezzo_fault_points::hit!("store.syncing");
@@ -415,7 +422,7 @@ impl GroupCommit {
             if WriteError::out_of_space(&error) == Some(OutOfSpace::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }
-            return Ok(Synced::Lacks(self.out_of_space(error)?));
+            return Ok(SyncOutcome::Lacks(self.out_of_space(error)?));
         }
         if looks {
             // A sync succeeds even if the files were deleted or unmounted, so check that the store's directory still
@@ -433,7 +440,7 @@ impl GroupCommit {
                 );
             }
         }
-        Ok(Synced::To(sequence))
+        Ok(SyncOutcome::To(sequence))
     }
 
     fn took(&self, state: &mut State, began: Instant) {
@@ -558,7 +565,7 @@ impl GroupCommit {
     fn drain(&self) {
         loop {
             let mut state = self.state();
-            let Some((batch, notice)) = state.held.pop() else {
+            let Some((batch, notification)) = state.held.pop() else {
                 state.draining = false;
                 return;
             };
@@ -567,11 +574,11 @@ impl GroupCommit {
             // Use the default write options, with which RocksDB may block until a memtable is flushed. Writers' threads
             // must not block, but this code runs on the sync thread.
             match self.put(&batch, mark, &WriteOptions::default()) {
-                Ok(()) => self.logged(notice),
+                Ok(()) => self.logged(notification),
                 Err(error) => {
                     let outcome = self.out_of_space(error);
                     let mut state = self.state();
-                    state.held.unpop(batch, notice);
+                    state.held.push_front(batch, notification);
                     state.draining = false;
                     if let Ok(out_of_space) = outcome {
                         self.enter_full(&mut state, out_of_space);
@@ -582,17 +589,17 @@ impl GroupCommit {
         }
     }
 
-    fn logged(&self, notice: Notice) {
+    fn logged(&self, notification: WriteNotification) {
         self.writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
-        match notice {
-            Notice::Nobody => {}
-            Notice::Synced(callback) => {
+        match notification {
+            WriteNotification::Nobody => {}
+            WriteNotification::Synced(callback) => {
                 self.synced_writes.fetch_add(1, Ordering::Relaxed);
                 state.waiting.push(callback);
             }
-            Notice::Logged(callback) => {
+            WriteNotification::Logged(callback) => {
                 drop(state);
                 callback(Ok(()));
             }

@@ -30,7 +30,7 @@ impl Layout {
     /// Sets the format version that a newly created store gets. Use it for a daemon that can read a newer format, but
     /// keeps writing an older format until the store is explicitly upgraded.
     #[must_use]
-    pub fn begun_with(mut self, version: u32) -> Self {
+    pub fn with_initial_version(mut self, version: u32) -> Self {
         self.first_version = version;
         self
     }

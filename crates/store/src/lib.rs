@@ -22,8 +22,8 @@
 //!
 //! # Modules
 //! - Opening: `layout`, `open`, `tuning` (RocksDB's options), `store` (the handle).
-//! - Reading and writing: `view`, `batch`, `group_commit`, `ticket` and `unsynced` (waiting for a sync), `held`
-//!   (queued writes), `preallocation` (the WAL's file length).
+//! - Reading and writing: `view`, `batch`, `group_commit`, `ticket` and `unsynced_write` (waiting for a sync),
+//!   `held_batches` (queued writes), `preallocation` (the WAL's file length).
 //! - Disk health: `disk_space`, `sync_latency`, `directory` (detects a removed directory).
 //! - Repair: `wal` (a WAL parser), `salvage`, `report`.
 //! - Testing only: `simulated` (an in-memory disk).
@@ -33,7 +33,7 @@ mod directory;
 mod disk_space;
 mod error;
 mod group_commit;
-mod held;
+mod held_batches;
 mod layout;
 mod open;
 mod preallocation;
@@ -45,7 +45,7 @@ mod store;
 mod sync_latency;
 mod ticket;
 mod tuning;
-mod unsynced;
+mod unsynced_write;
 mod view;
 mod wal;
 
@@ -58,11 +58,11 @@ pub use error::{EngineError, OpenError, ReadError, WriteError};
 pub use group_commit::{Counts, FLUSH_INTERVAL};
 pub use layout::Layout;
 pub use report::RepairReport;
-pub use salvage::{Records, Salvage, SalvageError};
+pub use salvage::{FamilyContents, Salvage, SalvageError};
 pub use store::{ClaimError, Progress, Store};
 pub use sync_latency::Slowness;
 pub use ticket::Ticket;
-pub use unsynced::Unsynced;
+pub use unsynced_write::UnsyncedWrite;
 pub use view::{Scan, Snapshot};
 #[cfg(any(test, feature = "simulated"))]
 pub use wal::{crashed_copy, written_logs};

@@ -22,7 +22,7 @@ use crate::wal::{self, Operation};
 use crate::{Store, open, tuning};
 
 /// Keys and values of one column family.
-pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+pub type FamilyContents = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Number of records per batch when filling the new store.
 const BATCH_RECORDS: usize = 1000;
@@ -59,7 +59,7 @@ pub enum SalvageError {
 /// The recovered records of a store and the damage found.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    families: BTreeMap<&'static str, Records>,
+    families: BTreeMap<&'static str, FamilyContents>,
     owner: Option<Vec<u8>>,
     /// A description of each damaged part.
     damage: Vec<String>,
@@ -78,7 +78,7 @@ impl Salvage {
         }
         let mut salvage = Self { _lock: Some(lock(dir)?), ..Self::default() };
         for family in &layout.families {
-            salvage.families.insert(family, Records::new());
+            salvage.families.insert(family, FamilyContents::new());
         }
         match wal::check(dir) {
             Ok(Some(damage)) if damage.is_loss => {
@@ -92,7 +92,7 @@ impl Salvage {
                 salvage.damage.push(format!("the write-ahead log cannot be read: {error}"))
             }
         }
-        let sound = salvage.read_as_it_is(dir, layout)?;
+        let sound = salvage.read_in_place(dir, layout)?;
         if !sound {
             salvage.read_pieces(dir, layout)?;
         }
@@ -105,7 +105,7 @@ impl Salvage {
     }
 
     /// Returns the recovered records of the column family `name`, for modification.
-    pub fn family(&mut self, name: &str) -> Option<&mut Records> {
+    pub fn family(&mut self, name: &str) -> Option<&mut FamilyContents> {
         self.families.get_mut(name)
     }
 
@@ -172,7 +172,7 @@ impl Salvage {
     }
 
     /// Reads the store in place and skips damaged parts. Returns whether everything was readable.
-    fn read_as_it_is(&mut self, dir: &Path, layout: &Layout) -> Result<bool, SalvageError> {
+    fn read_in_place(&mut self, dir: &Path, layout: &Layout) -> Result<bool, SalvageError> {
         let db = match open_for_reading(dir) {
             Ok(db) => db,
             Err(error) => {

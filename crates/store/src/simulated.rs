@@ -47,7 +47,7 @@ struct State {
 
 /// The panic payload of a simulated crash; see [`Disk::die_after`].
 #[derive(Debug)]
-pub struct Died;
+pub struct SimulatedCrash;
 
 impl Disk {
     /// Creates an empty disk. The store reports `dir` as its directory, where callers may put their own files.
@@ -89,7 +89,7 @@ impl Disk {
         (state.full, state.failing, state.death) = (false, false, None);
     }
 
-    /// Simulates a crash by unwinding with [`Died`] after `steps` more steps. There is a step before each
+    /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a step before each
     /// write, after each write, and after each sync. `None` cancels the crash.
     pub fn die_after(&self, steps: Option<u32>) {
         self.state().death = steps;
@@ -159,7 +159,7 @@ impl Disk {
         state.death = if dies { None } else { state.death.map(|steps| steps - 1) };
         drop(state);
         if dies {
-            resume_unwind(Box::new(Died));
+            resume_unwind(Box::new(SimulatedCrash));
         }
     }
 

@@ -12,12 +12,12 @@ use crate::batch::Batch;
 use crate::disk_space::Shortage;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::group_commit::{Counts, GroupCommit};
-use crate::held::Notice;
+use crate::held_batches::WriteNotification;
 use crate::layout::{Layout, OWNER_KEY};
 use crate::open;
 use crate::sync_latency::Slowness;
 use crate::ticket::{self, Ticket};
-use crate::unsynced::Unsynced;
+use crate::unsynced_write::UnsyncedWrite;
 use crate::view::{self, Scan, Snapshot};
 
 /// An open store. Dropping the last clone syncs pending writes and closes the store.
@@ -129,7 +129,7 @@ impl Store {
     /// [`Store::write_or_hold`] to find out when that happens.
     pub fn write(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
-        if self.group().log(batch, Notice::Nobody)?.is_some() {
+        if self.group().log(batch, WriteNotification::Nobody)?.is_some() {
             self.group().joined_without_waiting();
         }
         Ok(())
@@ -139,7 +139,7 @@ impl Store {
     /// Use it for data that can be rebuilt from synced data after a power loss.
     pub fn write_derived(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
-        self.group().log(batch, Notice::Nobody)?;
+        self.group().log(batch, WriteNotification::Nobody)?;
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Store {
         batch: Batch,
         callback: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<Progress, WriteError> {
-        if self.group().log(batch, Notice::Logged(Box::new(callback)))?.is_none() {
+        if self.group().log(batch, WriteNotification::Logged(Box::new(callback)))?.is_none() {
             return Ok(Progress::Held);
         }
         self.group().joined_without_waiting();
@@ -175,8 +175,8 @@ impl Store {
         batch: Batch,
         callback: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<(), WriteError> {
-        let logged = self.group().log(batch, Notice::Synced(Box::new(callback)))?;
-        if let Some(callback) = logged.and_then(Notice::into_callback) {
+        let logged = self.group().log(batch, WriteNotification::Synced(Box::new(callback)))?;
+        if let Some(callback) = logged.and_then(WriteNotification::into_callback) {
             self.group().joined(callback);
         }
         Ok(())
@@ -190,11 +190,15 @@ impl Store {
 
     /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to readers immediately,
     /// unless it is queued in memory because the disk is full or slow. An error means that the batch was not written.
-    pub fn write_unsynced(&self, batch: Batch) -> Result<Unsynced, WriteError> {
-        simulated!(self, disk => disk.write(batch).map(|()| Unsynced::simulated(disk.clone())));
+    pub fn write_unsynced(&self, batch: Batch) -> Result<UnsyncedWrite, WriteError> {
+        simulated!(self, disk => disk.write(batch).map(|()| UnsyncedWrite::simulated(disk.clone())));
         let (ticket, fill) = ticket::ticket();
-        let logged = self.group().log(batch, Notice::Synced(Box::new(fill)))?;
-        Ok(Unsynced::new(self.clone(), ticket, logged.and_then(Notice::into_callback)))
+        let logged = self.group().log(batch, WriteNotification::Synced(Box::new(fill)))?;
+        Ok(UnsyncedWrite::new(
+            self.clone(),
+            ticket,
+            logged.and_then(WriteNotification::into_callback),
+        ))
     }
 
     /// Checks that there is enough disk space to accept and finish new work, such as a task launch. Costs one system

@@ -309,7 +309,7 @@ fn kind_and_format_are_checked() {
 #[test]
 fn batch_raises_format_version() {
     let dir = TempDir::new().expect("a directory");
-    let newer = || Layout::new("test", 3, [NUMBERS, NAMES]).begun_with(2);
+    let newer = || Layout::new("test", 3, [NUMBERS, NAMES]).with_initial_version(2);
     {
         let store = Store::open(dir.path(), &newer()).expect("opens");
         store.write_and_sync(Batch::new().put(NAMES, "a", "1")).expect("syncs");

@@ -9,10 +9,10 @@ use crate::error::ReadError;
 
 /// An iterator over keys and values in key order. It sees the store as it was when the scan began.
 pub struct Scan<'a> {
-    records: Records<'a>,
+    records: ScanBackend<'a>,
 }
 
-enum Records<'a> {
+enum ScanBackend<'a> {
     Rocks {
         inner: DBIterator<'a>,
         dir: &'a Path,
@@ -26,21 +26,21 @@ impl Iterator for Scan<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.records {
-            Records::Rocks { inner, dir } => {
+            ScanBackend::Rocks { inner, dir } => {
                 inner.next().map(|item| item.map_err(|error| read_error(dir, error)))
             }
             #[cfg(any(test, feature = "simulated"))]
-            Records::Simulated(records) => records.next().map(Ok),
+            ScanBackend::Simulated(records) => records.next().map(Ok),
         }
     }
 }
 
 /// A consistent point-in-time view. It prevents compaction of old versions, so drop it promptly.
 pub struct Snapshot<'a> {
-    frozen: Frozen<'a>,
+    frozen: SnapshotBackend<'a>,
 }
 
-enum Frozen<'a> {
+enum SnapshotBackend<'a> {
     Rocks {
         inner: SnapshotWithThreadMode<'a, DB>,
         db: &'a DB,
@@ -52,30 +52,30 @@ enum Frozen<'a> {
 
 impl<'a> Snapshot<'a> {
     pub(crate) fn of(db: &'a DB, dir: &'a Path) -> Self {
-        Self { frozen: Frozen::Rocks { inner: db.snapshot(), db, dir } }
+        Self { frozen: SnapshotBackend::Rocks { inner: db.snapshot(), db, dir } }
     }
 
     /// Like [`Store::get`](crate::Store::get), at the time of the snapshot.
     pub fn get(&self, family: &str, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ReadError> {
         match &self.frozen {
-            Frozen::Rocks { inner, db, dir } => {
+            SnapshotBackend::Rocks { inner, db, dir } => {
                 inner.get_cf(handle(db, family), key).map_err(|error| read_error(dir, error))
             }
             #[cfg(any(test, feature = "simulated"))]
-            Frozen::Simulated(tables) => Ok(tables.get(family, key.as_ref())),
+            SnapshotBackend::Simulated(tables) => Ok(tables.get(family, key.as_ref())),
         }
     }
 
     /// Like [`Store::scan`](crate::Store::scan), at the time of the snapshot.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
         match &self.frozen {
-            Frozen::Rocks { inner, db, dir } => {
+            SnapshotBackend::Rocks { inner, db, dir } => {
                 let mut options = bounds_of_prefix(prefix.as_ref());
                 options.set_snapshot(inner);
                 scan(db, dir, family, options)
             }
             #[cfg(any(test, feature = "simulated"))]
-            Frozen::Simulated(tables) => tables.scan(family, prefix.as_ref()).into(),
+            SnapshotBackend::Simulated(tables) => tables.scan(family, prefix.as_ref()).into(),
         }
     }
 }
@@ -83,14 +83,14 @@ impl<'a> Snapshot<'a> {
 #[cfg(any(test, feature = "simulated"))]
 impl From<Vec<crate::simulated::Record>> for Scan<'_> {
     fn from(records: Vec<crate::simulated::Record>) -> Self {
-        Self { records: Records::Simulated(records.into_iter()) }
+        Self { records: ScanBackend::Simulated(records.into_iter()) }
     }
 }
 
 #[cfg(any(test, feature = "simulated"))]
 impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
     fn from(tables: std::sync::Arc<crate::simulated::Tables>) -> Self {
-        Self { frozen: Frozen::Simulated(tables) }
+        Self { frozen: SnapshotBackend::Simulated(tables) }
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn bounds_of_range(from: &[u8], to: &[u8]) -> ReadOptions {
 
 pub(crate) fn scan<'a>(db: &'a DB, dir: &'a Path, family: &str, options: ReadOptions) -> Scan<'a> {
     let inner = db.iterator_cf_opt(handle(db, family), options, IteratorMode::Start);
-    Scan { records: Records::Rocks { inner, dir } }
+    Scan { records: ScanBackend::Rocks { inner, dir } }
 }
 
 /// Returns the last key of a column family, or `None` if the family is empty.

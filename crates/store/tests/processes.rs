@@ -254,12 +254,12 @@ mod child {
     }
 }
 
-struct Other {
+struct ChildProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Other {
+impl ChildProcess {
     /// Starts a child that runs the test `name` on `dir`. If `setup` is given, the child gets its own mount namespace
     /// and runs that shell command first.
     fn start(name: &str, dir: &Path, setup: Option<&str>) -> Self {
@@ -302,7 +302,7 @@ impl Other {
     }
 }
 
-impl Drop for Other {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Kill the child in case the test has failed early. Ignore errors, because normally the child has already
         // exited.
@@ -316,7 +316,7 @@ fn acknowledged_writes_survive_kill_9() {
     let dir = TempDir::new().expect("a directory");
     let mut acknowledged = None;
     for round in 0..3_u64 {
-        let mut other = Other::start("writes_until_killed", dir.path(), None);
+        let mut other = ChildProcess::start("writes_until_killed", dir.path(), None);
         for _ in 0..=(round * 40) {
             acknowledged = acknowledged.max(Some(
                 other
@@ -348,7 +348,7 @@ fn acknowledged_writes_survive_kill_9() {
 #[test]
 fn the_lock_names_its_holder() {
     let dir = TempDir::new().expect("a directory");
-    let mut other = Other::start("holds_the_store_until_told", dir.path(), None);
+    let mut other = ChildProcess::start("holds_the_store_until_told", dir.path(), None);
     assert_eq!(other.next().as_deref(), Some("open"));
     let error = Store::open(dir.path(), &layout()).expect_err("locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error:?}");
@@ -383,7 +383,7 @@ fn mountable() -> (TempDir, PathBuf, PathBuf) {
 #[test]
 fn writes_wait_for_space_on_full_disk() {
     let (_dir, mounted, store) = mountable();
-    let mut other = Other::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
+    let mut other = ChildProcess::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
     let low = other.next().expect("the child fills the file system");
     assert!(low.contains("are reserved for running work: new work is rejected"), "{low}");
     let full = other.next().expect("the child continues to write");
@@ -397,7 +397,7 @@ fn writes_wait_for_space_on_full_disk() {
 fn lack_of_inodes_holds_writes_and_requires_reopen() {
     let (_dir, mounted, store) = mountable();
     let setup = format!("mount -t tmpfs -o size=64m,nr_inodes=256 tmpfs '{}'", mounted.display());
-    let mut other = Other::start("outlives_a_lack_of_inodes", &store, Some(&setup));
+    let mut other = ChildProcess::start("outlives_a_lack_of_inodes", &store, Some(&setup));
     let full = other.next().expect("the child should use up the inodes");
     assert!(full.contains("has too many files"), "{full}");
     let reopen = other.next().expect("the child should free the inodes");
@@ -417,7 +417,7 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
     let setup = format!(
         "mount -o loop '{image}' '{at}'; btrfs quota enable '{at}'; btrfs qgroup limit 48M '{at}'"
     );
-    let mut other = Other::start("outlives_a_used_up_quota", &store, Some(&setup));
+    let mut other = ChildProcess::start("outlives_a_used_up_quota", &store, Some(&setup));
     let used = other.next().expect("the child fills the file system");
     assert!(used.contains("the disk quota of ") && used.contains("is used up: new work"), "{used}");
     let reopen = other.next().expect("waits");
@@ -430,11 +430,11 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
 fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     let (_dir, mounted, store) = mountable();
     let mount = ext4(&mounted);
-    let mut other = Other::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
+    let mut other = ChildProcess::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
     let logged: usize =
         other.next().expect("the child fills the file system").parse().expect("a number");
     drop(other);
-    let mut other = Other::start("opens_on_a_full_disk", &store, Some(&mount));
+    let mut other = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
     let full = other.next().expect("tries");
     assert!(full.contains("no space left on the file system of store directory"), "{full}");
     let found: usize = other.next().expect("opens").parse().expect("a number");
@@ -445,7 +445,7 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
 fn a_directory_that_vanishes_is_noticed() {
     let dir = TempDir::new().expect("a directory");
     let store = dir.path().join("store");
-    let mut other = Other::start("loses_its_directory", &store, None);
+    let mut other = ChildProcess::start("loses_its_directory", &store, None);
     assert_eq!(other.next().as_deref(), Some("open"));
     fs::remove_dir_all(&store).expect("removes");
     drop(other.child.stdin.take());
@@ -457,10 +457,12 @@ fn a_directory_that_vanishes_is_noticed() {
 fn a_read_only_file_system_is_named() {
     let dir = TempDir::new().expect("a directory");
     let mount = format!("mount -t tmpfs -o ro tmpfs '{}'", dir.path().display());
-    let text = Other::start("opens_read_only", dir.path(), Some(&mount)).next().expect("answers");
+    let text =
+        ChildProcess::start("opens_read_only", dir.path(), Some(&mount)).next().expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 
     let below = dir.path().join("new");
-    let text = Other::start("opens_read_only", &below, Some(&mount)).next().expect("answers");
+    let text =
+        ChildProcess::start("opens_read_only", &below, Some(&mount)).next().expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 }

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
-use mezzo_store::{ReadError, Records, SalvageError, Store};
+use mezzo_store::{FamilyContents, ReadError, SalvageError, Store};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -78,7 +78,7 @@ pub struct BackupHeader {
 #[derive(Debug)]
 pub struct Backup {
     pub header: BackupHeader,
-    pub(crate) records: BTreeMap<&'static str, Records>,
+    pub(crate) records: BTreeMap<&'static str, FamilyContents>,
 }
 
 /// Backs up a stopped master.
@@ -184,8 +184,8 @@ impl Backup {
             .map_err(|source| BackupFileError::Read { path: path.to_owned(), source })?;
         let mut reader = Reader { path, input: BufReader::new(file), digest: Sha256::new() };
         let header = reader.header()?;
-        let mut records: BTreeMap<&'static str, Records> =
-            REGISTRY.into_iter().map(|family| (family, Records::new())).collect();
+        let mut records: BTreeMap<&'static str, FamilyContents> =
+            REGISTRY.into_iter().map(|family| (family, FamilyContents::new())).collect();
         // Records refer to their column family by its index in the backup's header. Map these indexes by name, because
         // the release that wrote the backup may have listed the families in another order.
         let places: Vec<Option<&'static str>> = header

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_replicated_log::Inspection;
-use mezzo_store::Records;
+use mezzo_store::FamilyContents;
 use prost::Message;
 
 /// Node id to assume if the store does not record one. The first master of a cluster has this id.
@@ -22,7 +22,7 @@ pub(crate) struct StoredMembership {
 }
 
 impl StoredMembership {
-    pub(crate) fn of(log: &Inspection, masters: &Records) -> Self {
+    pub(crate) fn of(log: &Inspection, masters: &FamilyContents) -> Self {
         let masters: Vec<MasterRecord> = masters
             .values()
             .filter_map(|value| MasterRecord::decode(value.as_slice()).ok())
@@ -83,7 +83,7 @@ pub(crate) fn called((node_id, address): &(u64, Option<String>)) -> String {
 mod tests {
     use super::*;
 
-    fn records(masters: &[(u64, &str)]) -> Records {
+    fn records(masters: &[(u64, &str)]) -> FamilyContents {
         let record = |&(node_id, address): &(u64, &str)| {
             let value =
                 MasterRecord { node_id, address: address.to_owned(), ..MasterRecord::default() };
@@ -108,6 +108,6 @@ mod tests {
         let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));
         assert!(alone.remedy(Path::new("/w")).contains("mezzo master repair --work-dir /w"));
-        assert_eq!(StoredMembership::of(&Inspection::default(), &Records::new()).node_id, 1);
+        assert_eq!(StoredMembership::of(&Inspection::default(), &FamilyContents::new()).node_id, 1);
     }
 }

@@ -11,7 +11,7 @@ mod registry;
 use std::path::{Path, PathBuf};
 
 use mezzo_replicated_log::Inspection;
-use mezzo_store::{Records, RepairReport, Salvage, SalvageError};
+use mezzo_store::{FamilyContents, RepairReport, Salvage, SalvageError};
 
 use self::registry::{repair_masters, repair_operations_and_settings, repair_registry};
 use crate::offline::peers::StoredMembership;
@@ -52,7 +52,7 @@ impl RepairedStore {
             ..RepairReport::default()
         };
         let families = layout().families;
-        let mut saved: Vec<Records> = families
+        let mut saved: Vec<FamilyContents> = families
             .iter()
             .map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default())
             .collect();
@@ -88,16 +88,17 @@ impl RepairedStore {
                 *place = records;
             }
         }
-        let group =
-            group.unwrap_or_else(|| StoredMembership::of(&Inspection::default(), &Records::new()));
+        let group = group.unwrap_or_else(|| {
+            StoredMembership::of(&Inspection::default(), &FamilyContents::new())
+        });
         Ok(Self { dir, salvage, report, group })
     }
 }
 
 fn repair_log(
-    meta: &mut Records,
-    state: &mut Records,
-    entries: &mut Records,
+    meta: &mut FamilyContents,
+    state: &mut FamilyContents,
+    entries: &mut FamilyContents,
     node_id: u64,
     report: &mut RepairReport,
 ) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_master_core::Registry;
 use mezzo_replicated_log::{Content, FAMILIES, Inspection};
-use mezzo_store::{Records, Salvage, SalvageError};
+use mezzo_store::{FamilyContents, Salvage, SalvageError};
 use serde::Serialize;
 
 use crate::offline::entry::{EntryLine, commands};
@@ -17,7 +17,7 @@ use crate::registry::store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store
 #[derive(Debug)]
 pub struct Stored {
     work_dir: PathBuf,
-    pub(crate) records: BTreeMap<&'static str, Records>,
+    pub(crate) records: BTreeMap<&'static str, FamilyContents>,
     pub(crate) registry: Registry,
     pub(crate) applied: u64,
     pub(crate) log: Inspection,
@@ -69,7 +69,7 @@ impl Stored {
         let mut faults = salvage.damage().to_vec();
         let mut take = |family| salvage.family(family).map(std::mem::take).unwrap_or_default();
         let records = layout().families.into_iter().map(|family| (family, take(family)));
-        let records: BTreeMap<&'static str, Records> = records.collect();
+        let records: BTreeMap<&'static str, FamilyContents> = records.collect();
         let mut registry = Registry::default();
         for family in REGISTRY {
             for (key, value) in &records[family] {

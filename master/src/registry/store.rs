@@ -99,7 +99,7 @@ pub(crate) fn layout() -> Layout {
 
 fn layout_up_to(format: u32) -> Layout {
     let families = REGISTRY.into_iter().chain(mezzo_replicated_log::FAMILIES);
-    Layout::new(KIND, format, families).begun_with(FIRST_FORMAT)
+    Layout::new(KIND, format, families).with_initial_version(FIRST_FORMAT)
 }
 
 /// The registry's part of the master's store.

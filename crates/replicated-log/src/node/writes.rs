@@ -1,6 +1,6 @@
 //! Pipelined writes: a leader keeps working while its entries are being synced.
 
-use mezzo_store::Unsynced;
+use mezzo_store::UnsyncedWrite;
 
 use super::Node;
 use crate::effect::Emit;
@@ -14,7 +14,7 @@ const AHEAD: usize = 2;
 pub(super) struct Write {
     /// The sequence number of the raft `Ready` that this write belongs to.
     pub number: u64,
-    pub unsynced: Unsynced,
+    pub unsynced: UnsyncedWrite,
     /// True if the store's sync thread is syncing this write.
     pub is_begun: bool,
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::{Died, Disk, Record};
+use super::{Disk, Record, SimulatedCrash};
 use crate::tests::log_length;
 use crate::{Batch, Layout, Snapshot, Store, written_logs};
 
@@ -163,7 +163,7 @@ fn crashes_before_during_or_after_write() {
         store.write_and_sync(Batch::new().delete("one", "k")).expect("writes");
         disk.die_after(Some(steps));
         let outcome = catch_unwind(AssertUnwindSafe(|| store.write_and_sync(batch.clone())));
-        assert!(outcome.expect_err("it dies").is::<Died>());
+        assert!(outcome.expect_err("it dies").is::<SimulatedCrash>());
         assert_eq!(store.get("one", "k").expect("reads").is_some(), written, "{steps}");
         disk.lose_power(0);
         assert_eq!(store.get("one", "k").expect("reads").is_some(), synced, "{steps}");

@@ -6,7 +6,7 @@ use mezzo_proto::storage::v1::{
     AgentRecord, Counters, FrameworkRecord, Placement, PutMaintenance, agent_record,
     framework_record,
 };
-use mezzo_store::{Records, RepairReport};
+use mezzo_store::{FamilyContents, RepairReport};
 use prost::Message;
 
 use crate::registry::keys;
@@ -20,11 +20,11 @@ use crate::registry::store::{
 const IDS_SKIPPED: u64 = 1000;
 
 pub(super) fn repair_registry(
-    agents: &mut Records,
-    frameworks: &mut Records,
-    placements: &mut Records,
-    masters: &Records,
-    meta: &mut Records,
+    agents: &mut FamilyContents,
+    frameworks: &mut FamilyContents,
+    placements: &mut FamilyContents,
+    masters: &FamilyContents,
+    meta: &mut FamilyContents,
     report: &mut RepairReport,
 ) {
     if retain(agents, AGENTS, report) {
@@ -88,10 +88,10 @@ pub(super) fn repair_registry(
 
 /// Repairs pending operations, weights, quotas and the maintenance schedule.
 pub(super) fn repair_operations_and_settings(
-    operations: &mut Records,
-    weights: &mut Records,
-    quotas: &mut Records,
-    meta: &mut Records,
+    operations: &mut FamilyContents,
+    weights: &mut FamilyContents,
+    quotas: &mut FamilyContents,
+    meta: &mut FamilyContents,
     report: &mut RepairReport,
 ) {
     if retain(operations, OPERATIONS, report) {
@@ -118,7 +118,7 @@ pub(super) fn repair_operations_and_settings(
 }
 
 /// Drops the invalid records from the registry's list of masters, and adds the consequences to `report`.
-pub(super) fn repair_masters(masters: &mut Records, report: &mut RepairReport) {
+pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairReport) {
     if retain(masters, MASTERS, report) {
         report.consequences.push(
             "a master whose record is lost is still a member of the raft group; use `mezzo \
@@ -129,7 +129,7 @@ pub(super) fn repair_masters(masters: &mut Records, report: &mut RepairReport) {
 }
 
 /// Keeps the records that decode and match their keys. Returns whether any record was dropped.
-fn retain(records: &mut Records, family: &str, report: &mut RepairReport) -> bool {
+fn retain(records: &mut FamilyContents, family: &str, report: &mut RepairReport) -> bool {
     let before = records.len();
     records.retain(|key, value| {
         let sound = keys::own_key(family, value).as_ref() == Some(key);
@@ -142,7 +142,7 @@ fn retain(records: &mut Records, family: &str, report: &mut RepairReport) -> boo
 }
 
 /// Returns the ids of the agents that are not marked gone, and so may have tasks.
-fn admitted(agents: &Records) -> BTreeSet<&[u8]> {
+fn admitted(agents: &FamilyContents) -> BTreeSet<&[u8]> {
     let is_gone = |value: &Vec<u8>| {
         let record = AgentRecord::decode(value.as_slice());
         record.is_ok_and(|record| record.state() == agent_record::State::Gone)
@@ -151,7 +151,7 @@ fn admitted(agents: &Records) -> BTreeSet<&[u8]> {
 }
 
 /// Returns the ids of the frameworks that are not completed, and so may have tasks.
-fn active(frameworks: &Records) -> BTreeSet<&[u8]> {
+fn active(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
     let is_over = |value: &Vec<u8>| {
         let record = FrameworkRecord::decode(value.as_slice());
         record.is_ok_and(|record| record.state() == framework_record::State::Completed)
@@ -161,7 +161,11 @@ fn active(frameworks: &Records) -> BTreeSet<&[u8]> {
 
 /// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents, `<cluster>-<number>` for
 /// frameworks.
-fn counters_of(agents: &Records, frameworks: &Records, masters: &Records) -> Option<Counters> {
+fn counters_of(
+    agents: &FamilyContents,
+    frameworks: &FamilyContents,
+    masters: &FamilyContents,
+) -> Option<Counters> {
     let mut counters = Counters::default();
     for key in agents.keys() {
         let Some((cluster, number)) = std::str::from_utf8(key).ok()?.rsplit_once("-S") else {

@@ -62,7 +62,7 @@ impl From<RegistryError> for End {
 /// Runs `act` and catches a simulated crash.
 pub(crate) fn living<T>(act: impl FnOnce() -> Result<T, End>) -> Result<T, End> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
-        if panic.is::<simulated::Died>() { Err(End::Died) } else { resume_unwind(panic) }
+        if panic.is::<simulated::SimulatedCrash>() { Err(End::Died) } else { resume_unwind(panic) }
     })
 }
 
@@ -102,7 +102,7 @@ impl Process {
         let Self { node, dies_at_effect, consumer } = self;
         let mut emit = |effect: Effect| {
             match dies_at_effect {
-                Some(0) => resume_unwind(Box::new(simulated::Died)),
+                Some(0) => resume_unwind(Box::new(simulated::SimulatedCrash)),
                 Some(left) => *left -= 1,
                 None => {}
             }

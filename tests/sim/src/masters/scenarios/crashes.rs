@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 use mezzo_replicated_log::MembershipChange;
 use mezzo_replicated_log::simulation::on_step;
-use mezzo_store::simulated::Died;
+use mezzo_store::simulated::SimulatedCrash;
 use mezzo_store::{crashed_copy, written_logs};
 use tempfile::TempDir;
 
@@ -55,7 +55,7 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
         if name == step && passed == nth {
             let copies = stores.iter().map(|(id, store)| (*id, after_death(store, 0)));
             slot.borrow_mut().extend(copies);
-            resume_unwind(Box::new(Died));
+            resume_unwind(Box::new(SimulatedCrash));
         }
     })));
     left

@@ -14,7 +14,7 @@ const HELD_BYTES_MAX: usize = 128 << 20;
 const HELD_MAX: usize = 65_536;
 
 /// The notification that a writer requested.
-pub(crate) enum Notice {
+pub(crate) enum WriteNotification {
     Nobody,
     /// Call back once the batch is in the write-ahead log.
     Logged(Callback),
@@ -22,7 +22,7 @@ pub(crate) enum Notice {
     Synced(Callback),
 }
 
-impl Notice {
+impl WriteNotification {
     pub fn into_callback(self) -> Option<Callback> {
         match self {
             Self::Nobody => None,
@@ -33,12 +33,12 @@ impl Notice {
 
 /// The queue of batches that wait in memory because the disk is full or slow, oldest first.
 #[derive(Default)]
-pub(crate) struct Held {
-    batches: VecDeque<(Batch, Notice)>,
+pub(crate) struct HeldBatches {
+    batches: VecDeque<(Batch, WriteNotification)>,
     bytes: usize,
 }
 
-impl Held {
+impl HeldBatches {
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
@@ -48,34 +48,41 @@ impl Held {
     }
 
     /// Queues a batch with the notification that its writer requested. If the queue is full, drops the batch and
-    /// returns `notice` as the error.
-    pub fn push(&mut self, batch: Batch, notice: Notice) -> Result<(), Notice> {
+    /// returns `notification` as the error.
+    pub fn push(
+        &mut self,
+        batch: Batch,
+        notification: WriteNotification,
+    ) -> Result<(), WriteNotification> {
         let bytes = batch.bytes();
         let is_first = self.batches.is_empty();
         if self.batches.len() >= HELD_MAX || !is_first && self.bytes + bytes > HELD_BYTES_MAX {
-            return Err(notice);
+            return Err(notification);
         }
         self.bytes += bytes;
-        self.batches.push_back((batch, notice));
+        self.batches.push_back((batch, notification));
         Ok(())
     }
 
-    pub fn pop(&mut self) -> Option<(Batch, Notice)> {
-        let (batch, notice) = self.batches.pop_front()?;
+    pub fn pop(&mut self) -> Option<(Batch, WriteNotification)> {
+        let (batch, notification) = self.batches.pop_front()?;
         self.bytes -= batch.bytes();
-        Some((batch, notice))
+        Some((batch, notification))
     }
 
     /// Puts a batch that `pop` returned back at the front of the queue.
-    pub fn unpop(&mut self, batch: Batch, notice: Notice) {
+    pub fn push_front(&mut self, batch: Batch, notification: WriteNotification) {
         self.bytes += batch.bytes();
-        self.batches.push_front((batch, notice));
+        self.batches.push_front((batch, notification));
     }
 
     /// Discards all batches and returns their callbacks in order.
     pub fn drain(&mut self) -> Vec<Callback> {
         self.bytes = 0;
-        self.batches.drain(..).filter_map(|(_, notice)| notice.into_callback()).collect()
+        self.batches
+            .drain(..)
+            .filter_map(|(_, notification)| notification.into_callback())
+            .collect()
     }
 }
 
@@ -85,24 +92,24 @@ mod tests {
 
     #[test]
     fn queue_is_bounded_and_ordered() {
-        let mut held = Held::default();
+        let mut held = HeldBatches::default();
         let large = || Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX / 2]);
-        assert!(held.push(Batch::new().put("f", "first", "x"), Notice::Nobody).is_ok());
-        assert!(held.push(large(), Notice::Nobody).is_ok());
-        assert!(held.push(large(), Notice::Nobody).is_err());
-        let (first, notice) = held.pop().expect("two batches are queued");
+        assert!(held.push(Batch::new().put("f", "first", "x"), WriteNotification::Nobody).is_ok());
+        assert!(held.push(large(), WriteNotification::Nobody).is_ok());
+        assert!(held.push(large(), WriteNotification::Nobody).is_err());
+        let (first, notification) = held.pop().expect("two batches are queued");
         assert_eq!(first, Batch::new().put("f", "first", "x"));
-        held.unpop(first, notice);
+        held.push_front(first, notification);
         assert_eq!(held.len(), 2);
         held.pop();
-        assert!(held.push(large(), Notice::Nobody).is_err());
+        assert!(held.push(large(), WriteNotification::Nobody).is_err());
         held.pop();
         assert!(held.is_empty() && held.bytes == 0);
         let larger = Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX + 1]);
         assert!(
-            held.push(larger, Notice::Nobody).is_ok(),
+            held.push(larger, WriteNotification::Nobody).is_ok(),
             "an empty queue accepts a batch of any size"
         );
-        assert!(held.push(Batch::new().put("f", "k", "x"), Notice::Nobody).is_err());
+        assert!(held.push(Batch::new().put("f", "k", "x"), WriteNotification::Nobody).is_err());
     }
 }

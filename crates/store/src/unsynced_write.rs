@@ -10,7 +10,7 @@ use crate::ticket::Ticket;
 /// A handle to a batch that [`Store::write_unsynced`](crate::Store::write_unsynced) has written but not synced. If the
 /// handle is dropped, the batch becomes durable with the store's next sync.
 #[must_use = "the write is durable only after `wait` has returned `Ok`"]
-pub struct Unsynced {
+pub struct UnsyncedWrite {
     backend: Backend,
 }
 
@@ -25,7 +25,7 @@ enum Backend {
     Simulated(crate::simulated::Disk),
 }
 
-impl Unsynced {
+impl UnsyncedWrite {
     pub(crate) fn new(store: Store, ticket: Ticket, callback: Option<Callback>) -> Self {
         Self { backend: Backend::Rocks { store, ticket, callback } }
     }
@@ -69,8 +69,8 @@ impl Unsynced {
     }
 }
 
-impl fmt::Debug for Unsynced {
+impl fmt::Debug for UnsyncedWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Unsynced").finish_non_exhaustive()
+        f.debug_struct("UnsyncedWrite").finish_non_exhaustive()
     }
 }
