@@ -27,7 +27,7 @@ pub struct Metrics {
 
 #[derive(Default)]
 struct Shared {
-    held: Mutex<BTreeMap<String, Held>>,
+    held: Mutex<BTreeMap<String, Instrument>>,
     sources: Mutex<Vec<Source>>,
     snapshot_sources: Mutex<Vec<Source>>,
     family_sources: Mutex<Vec<FamilySource>>,
@@ -38,7 +38,7 @@ type Source = Arc<dyn Fn(&mut Readings) + Send + Sync>;
 type FamilySource = Arc<dyn Fn(&mut Families) + Send + Sync>;
 
 #[derive(Clone)]
-enum Held {
+enum Instrument {
     Counter(Counter),
     Gauge(Gauge),
     Timer(Timer),
@@ -93,8 +93,8 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn counter(&self, name: &str) -> Counter {
-        match self.hold(name, || Held::Counter(Counter::default())) {
-            Held::Counter(counter) => counter,
+        match self.hold(name, || Instrument::Counter(Counter::default())) {
+            Instrument::Counter(counter) => counter,
             _ => panic!("the metric {name} is already registered, but not as a counter"),
         }
     }
@@ -104,8 +104,8 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn gauge(&self, name: &str) -> Gauge {
-        match self.hold(name, || Held::Gauge(Gauge::default())) {
-            Held::Gauge(gauge) => gauge,
+        match self.hold(name, || Instrument::Gauge(Gauge::default())) {
+            Instrument::Gauge(gauge) => gauge,
             _ => panic!("the metric {name} is already registered, but not as a gauge"),
         }
     }
@@ -115,15 +115,15 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn timer(&self, name: &str) -> Timer {
-        match self.hold(name, || Held::Timer(Timer::new())) {
-            Held::Timer(timer) => timer,
+        match self.hold(name, || Instrument::Timer(Timer::new())) {
+            Instrument::Timer(timer) => timer,
             _ => panic!("the metric {name} is already registered, but not as a timer"),
         }
     }
 
     /// Registers an existing timer under `name`.
     pub fn show_timer(&self, name: &str, timer: &Timer) {
-        self.hold(name, || Held::Timer(timer.clone()));
+        self.hold(name, || Instrument::Timer(timer.clone()));
     }
 
     /// Registers a gauge that is computed whenever metrics are read.
@@ -172,9 +172,9 @@ impl Metrics {
         }
         for (name, held) in self.held() {
             match held {
-                Held::Counter(counter) => drop(all.insert(name, counter.get() as f64)),
-                Held::Gauge(gauge) => drop(all.insert(name, gauge.get())),
-                Held::Timer(timer) => all.extend(timer.statistics(&name)),
+                Instrument::Counter(counter) => drop(all.insert(name, counter.get() as f64)),
+                Instrument::Gauge(gauge) => drop(all.insert(name, gauge.get())),
+                Instrument::Timer(timer) => all.extend(timer.statistics(&name)),
             }
         }
         all.retain(|_, value| value.is_finite());
@@ -210,13 +210,13 @@ impl Metrics {
         out
     }
 
-    fn hold(&self, name: &str, make: impl FnOnce() -> Held) -> Held {
+    fn hold(&self, name: &str, make: impl FnOnce() -> Instrument) -> Instrument {
         lock(&self.shared.held).entry(name.to_owned()).or_insert_with(make).clone()
     }
 
     /// Returns a copy of the registered metrics with their names, so that the caller can read their values without
     /// holding the registry's lock.
-    fn held(&self) -> Vec<(String, Held)> {
+    fn held(&self) -> Vec<(String, Instrument)> {
         let held = lock(&self.shared.held);
         held.iter().map(|(name, held)| (name.clone(), held.clone())).collect()
     }
@@ -256,7 +256,7 @@ struct Rendering(Metrics);
 
 impl Collector for Rendering {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let mut all: BTreeMap<String, Held> = BTreeMap::new();
+        let mut all: BTreeMap<String, Instrument> = BTreeMap::new();
         let mut readings = read(&self.0.shared.sources).values;
         for (name, held) in self.0.held() {
             readings.remove(&name);
@@ -274,9 +274,9 @@ impl Collector for Rendering {
         };
         for (name, held) in &all {
             match held {
-                Held::Counter(counter) => one(name, &ConstCounter::new(counter.get()))?,
-                Held::Gauge(gauge) => one(name, &ConstGauge::new(gauge.get()))?,
-                Held::Timer(timer) => one(name, &timer.histogram)?,
+                Instrument::Counter(counter) => one(name, &ConstCounter::new(counter.get()))?,
+                Instrument::Gauge(gauge) => one(name, &ConstGauge::new(gauge.get()))?,
+                Instrument::Timer(timer) => one(name, &timer.histogram)?,
             }
         }
         for (name, reading) in &readings {
