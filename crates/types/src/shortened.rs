@@ -8,7 +8,7 @@ const BYTES_MAX: usize = 1000;
 
 /// Formats a value, and replaces the end of long text by an ellipsis.
 pub(crate) fn shortened(f: &mut fmt::Formatter<'_>, value: fmt::Arguments<'_>) -> fmt::Result {
-    let mut writer = Shortened { f, left: BYTES_MAX, is_cut: false };
+    let mut writer = TruncatingWriter { f, left: BYTES_MAX, is_cut: false };
     match writer.write_fmt(value) {
         // The writer returns an error to stop the formatting at the limit; that is not a failure.
         Err(fmt::Error) if writer.is_cut => Ok(()),
@@ -16,13 +16,13 @@ pub(crate) fn shortened(f: &mut fmt::Formatter<'_>, value: fmt::Arguments<'_>) -
     }
 }
 
-struct Shortened<'a, 'b> {
+struct TruncatingWriter<'a, 'b> {
     f: &'a mut fmt::Formatter<'b>,
     left: usize,
     is_cut: bool,
 }
 
-impl Write for Shortened<'_, '_> {
+impl Write for TruncatingWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         if text.len() <= self.left {
             self.left -= text.len();
