@@ -11,8 +11,8 @@ use mezzo_types::{
 
 use crate::{Constraints, Explanation, Subject};
 
-/// Maximum duration of a refusal (a decline filter); longer durations are clamped.
-pub const MAXIMUM_REFUSAL: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// Maximum duration of a decline filter; longer durations are clamped.
+pub const FILTER_DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Decides which framework is offered which agent's free resources, in which role.
 ///

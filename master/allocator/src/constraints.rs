@@ -150,7 +150,7 @@ fn predicate(
 }
 
 /// The agent's value for the attribute, hostname, region or zone that a constraint tests.
-enum Found<'a> {
+enum SubjectValue<'a> {
     Nothing,
     Text(&'a str),
     /// A scalar or range attribute. As in Mesos, it satisfies every constraint that compares text or matches a regular
@@ -168,24 +168,32 @@ impl Constraint {
 
     fn holds(&self, agent: &AgentOptions) -> bool {
         let found = match &self.subject {
-            Subject::Hostname => Found::Text(&agent.hostname),
-            Subject::Region => agent.region.as_deref().map_or(Found::Nothing, Found::Text),
-            Subject::Zone => agent.zone.as_deref().map_or(Found::Nothing, Found::Text),
+            Subject::Hostname => SubjectValue::Text(&agent.hostname),
+            Subject::Region => {
+                agent.region.as_deref().map_or(SubjectValue::Nothing, SubjectValue::Text)
+            }
+            Subject::Zone => {
+                agent.zone.as_deref().map_or(SubjectValue::Nothing, SubjectValue::Text)
+            }
             Subject::Attribute(name) => {
                 let named = agent.attributes.iter().find(|attribute| *attribute.name == **name);
                 match named.map(|attribute| &attribute.value) {
-                    None => Found::Nothing,
-                    Some(AttributeValue::Text(text)) => Found::Text(text),
-                    Some(AttributeValue::Scalar(_) | AttributeValue::Ranges(_)) => Found::Other,
+                    None => SubjectValue::Nothing,
+                    Some(AttributeValue::Text(text)) => SubjectValue::Text(text),
+                    Some(AttributeValue::Scalar(_) | AttributeValue::Ranges(_)) => {
+                        SubjectValue::Other
+                    }
                 }
             }
         };
         match (&self.predicate, found) {
-            (Predicate::Exists(exists), found) => *exists != matches!(found, Found::Nothing),
-            (Predicate::Equals(_, is) | Predicate::Matches(_, is), Found::Nothing) => !is,
-            (_, Found::Other) => true,
-            (Predicate::Equals(wanted, is), Found::Text(text)) => (text == wanted) == *is,
-            (Predicate::Matches(wanted, is), Found::Text(text)) => wanted.matches(text) == *is,
+            (Predicate::Exists(exists), found) => *exists != matches!(found, SubjectValue::Nothing),
+            (Predicate::Equals(_, is) | Predicate::Matches(_, is), SubjectValue::Nothing) => !is,
+            (_, SubjectValue::Other) => true,
+            (Predicate::Equals(wanted, is), SubjectValue::Text(text)) => (text == wanted) == *is,
+            (Predicate::Matches(wanted, is), SubjectValue::Text(text)) => {
+                wanted.matches(text) == *is
+            }
         }
     }
 }

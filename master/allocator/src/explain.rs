@@ -46,7 +46,7 @@ pub struct Claim {
     /// Resources held in offers, tasks and executors.
     pub held: Quantities,
     /// Active agents with free resources, grouped by the reason why they are not offered to the framework.
-    pub agents: Vec<Verdict>,
+    pub agents: Vec<AgentGroup>,
 }
 
 /// The offer state of a framework in a role.
@@ -62,7 +62,7 @@ pub enum ClaimStanding {
 
 /// A group of agents that are not offered to a framework for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct AgentGroup {
     /// The reason why these agents are not offered. `None` means that nothing prevents an offer, although a framework
     /// earlier in the allocation order may get the agents first.
     pub obstacle: Option<Obstacle>,

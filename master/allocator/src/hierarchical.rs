@@ -14,14 +14,14 @@ mod check;
 mod convert;
 mod events;
 mod explain;
+mod filter_budget;
+mod filter_cache;
 mod hold_back;
 mod offer_cache;
+mod offer_filters;
 mod pass;
 mod preferences;
 mod quotas;
-mod refusal_budget;
-mod refusal_cache;
-mod refusals;
 mod roles;
 mod scan_cache;
 #[cfg(test)]
@@ -36,12 +36,12 @@ use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 
 use self::agents::{AgentNo, Agents};
 use self::amounts::Amounts;
+use self::filter_budget::{FilterBudgets, Usage};
 use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
+use self::offer_filters::OfferFilters;
 use self::preferences::{Preferences, suffices};
 use self::quotas::{QuotaPriority, Quotas, open};
-use self::refusal_budget::{RefusalBudgets, Usage};
-use self::refusals::Refusals;
 use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, Violation};
@@ -53,8 +53,8 @@ pub struct HierarchicalAllocator {
     /// The default minimum offer size, from [`AllocatorConfig::min_allocatable`].
     minimum: Arc<[Amounts]>,
     tree: RoleTree,
-    refusals: Refusals,
-    refusal_budgets: RefusalBudgets,
+    offer_filters: OfferFilters,
+    filter_budgets: FilterBudgets,
     quotas: Quotas,
     frameworks: BTreeMap<FrameworkId, Framework>,
     /// Number of frameworks that set their own minimum offer size.
@@ -76,7 +76,7 @@ struct Framework {
     options: FrameworkOptions,
     active: bool,
     /// The memory that the decline filters of the framework's principal use.
-    refusal_usage: Arc<Usage>,
+    filter_usage: Arc<Usage>,
 }
 
 impl Framework {
@@ -101,8 +101,8 @@ impl HierarchicalAllocator {
             tree: RoleTree::new(excluded, config.roles, config.frameworks),
             hold_back: HoldBack::new(config.hold_back),
             config,
-            refusals: Refusals::default(),
-            refusal_budgets: RefusalBudgets::default(),
+            offer_filters: OfferFilters::default(),
+            filter_budgets: FilterBudgets::default(),
             quotas: Quotas::new(minimum.clone()),
             minimum,
             frameworks: BTreeMap::new(),
@@ -131,7 +131,7 @@ impl HierarchicalAllocator {
     /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
-            if self.tree.who(client).is_some_and(|who| who.preferences.is_some()) {
+            if self.tree.client_of(client).is_some_and(|who| who.preferences.is_some()) {
                 self.work_queue.start_round(client);
             }
         }
@@ -148,7 +148,7 @@ impl HierarchicalAllocator {
                 self.work_queue.start_round(role);
             }
         }
-        for (role, quota_priority) in self.quotas.turned() {
+        for (role, quota_priority) in self.quotas.take_priority_changes() {
             self.tree.set_quota_priority(role, quota_priority);
             if quota_priority == QuotaPriority::Full && self.custom_minimums == 0 {
                 self.work_queue.end_round(role);
@@ -222,12 +222,12 @@ impl HierarchicalAllocator {
             None if subscribed => self.tree.client(framework, role),
             None => return,
         };
-        if self.tree.who(client).is_some_and(|who| who.preferences != preferences) {
+        if self.tree.client_of(client).is_some_and(|who| who.preferences != preferences) {
             self.end_hold_back(client);
         }
         self.tree.set_preferences(client, preferences);
-        if !subscribed && self.tree.who(client).is_some_and(|client| client.spread == 0) {
-            self.refusals.forget_client(client);
+        if !subscribed && self.tree.client_of(client).is_some_and(|client| client.spread == 0) {
+            self.offer_filters.forget_client(client);
             self.tree.prune(client);
         }
     }
@@ -248,14 +248,14 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn forget_refusals<'a>(
+    fn forget_filters<'a>(
         &mut self,
         framework: &FrameworkId,
         roles: impl IntoIterator<Item = &'a String>,
     ) {
         let clients = roles.into_iter().filter_map(|role| self.tree.find(framework, role));
         let clients = BTreeSet::from_iter(clients);
-        self.refusals.forget_clients(&clients);
+        self.offer_filters.forget_clients(&clients);
     }
 
     fn set_options(
@@ -266,8 +266,8 @@ impl HierarchicalAllocator {
         active: bool,
     ) {
         let has_minimum = !options.min_allocatable.is_empty();
-        let refusal_usage = self.refusal_budgets.usage_of(&options.principal);
-        let entry = Framework { options, active, refusal_usage };
+        let filter_usage = self.filter_budgets.usage_of(&options.principal);
+        let entry = Framework { options, active, filter_usage };
         let before = self.frameworks.insert(framework.clone(), entry);
         let was = before.as_ref().is_some_and(|known| !known.options.min_allocatable.is_empty());
         self.count_custom_minimum(was, has_minimum);
@@ -276,7 +276,7 @@ impl HierarchicalAllocator {
         if let Some(known) = self.frameworks.get(framework) {
             left.retain(|role| !known.options.roles.contains(role));
         }
-        self.forget_refusals(framework, &left);
+        self.forget_filters(framework, &left);
         for role in &left {
             self.settle(framework, role);
         }
@@ -305,7 +305,7 @@ impl HierarchicalAllocator {
         let more = agent.counted(client, what);
         let new = agent.claim(client, what);
         self.tree.charge(client, &more, new);
-        if let Some(who) = self.tree.who(client) {
+        if let Some(who) = self.tree.client_of(client) {
             self.quotas.charge(who.top, &open(what));
         }
     }
@@ -336,7 +336,7 @@ impl HierarchicalAllocator {
             && known.active
             && known.options.roles.contains(role)
         {
-            self.refusals.refuse(client, number, what.clone(), until, &known.refusal_usage);
+            self.offer_filters.refuse(client, number, what.clone(), until, &known.filter_usage);
         }
         self.count_returned(client, what, &less, last);
         self.reindex(number);
@@ -353,7 +353,7 @@ impl HierarchicalAllocator {
         last: bool,
     ) {
         self.tree.discharge(client, counted, last);
-        let Some(who) = self.tree.who(client) else { return };
+        let Some(who) = self.tree.client_of(client) else { return };
         self.quotas.discharge(who.top, &open(resources));
         if last && who.preferences.is_none() && who.spread == 0 {
             let (framework, role) = (who.framework.clone(), who.role.clone());

@@ -1,6 +1,6 @@
 //! The allocator decides which resources are offered to which framework.
 //!
-//! The master informs an [`Allocator`] of frameworks, agents, freed resources, refusals, weights and quotas. The
+//! The master informs an [`Allocator`] of frameworks, agents, freed resources, filters, weights and quotas. The
 //! allocator returns [`Allocation`]s, which the master turns into offers. It knows nothing of tasks, offers or the
 //! network. It reads no clock and no entropy, so the same calls always give the same results.
 //!
@@ -15,8 +15,8 @@
 //!   - `hierarchical::roles`: the role tree, with siblings in allocation order.
 //!   - `hierarchical::amounts`: sums of scalars, and dominant shares.
 //!   - `hierarchical::agents`: total, allocated and free resources of each agent.
-//!   - `hierarchical::refusals`: decline filters.
-//!   - `hierarchical::refusal_budget`: the memory limit for the decline filters of a principal.
+//!   - `hierarchical::offer_filters`: decline filters.
+//!   - `hierarchical::filter_budget`: the memory limit for the decline filters of a principal.
 //!   - `hierarchical::quotas`: limits and guarantees of top-level roles.
 //!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
 //!   - `hierarchical::check`: invariant checks.
@@ -34,9 +34,9 @@ mod explain;
 mod hierarchical;
 
 pub use allocator::{
-    AgentOptions, Allocation, Allocator, AllocatorConfig, Capabilities, FrameworkOptions,
-    MAXIMUM_REFUSAL, Quota, Sorter, Violation,
+    AgentOptions, Allocation, Allocator, AllocatorConfig, Capabilities, FILTER_DURATION_MAX,
+    FrameworkOptions, Quota, Sorter, Violation,
 };
 pub use constraints::{ConstraintError, Constraints, ExpressionMemory};
-pub use explain::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
+pub use explain::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
 pub use hierarchical::HierarchicalAllocator;

@@ -7,7 +7,7 @@ mod table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_master_allocator::{Allocation, MAXIMUM_REFUSAL};
+use mezzo_master_allocator::{Allocation, FILTER_DURATION_MAX};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
@@ -44,7 +44,7 @@ pub(crate) fn refuse_duration(filters: Option<&v1::Filters>) -> Duration {
     if seconds.is_nan() || seconds < 0.0 {
         return DEFAULT_REFUSE;
     }
-    Duration::try_from_secs_f64(seconds).unwrap_or(MAXIMUM_REFUSAL).min(MAXIMUM_REFUSAL)
+    Duration::try_from_secs_f64(seconds).unwrap_or(FILTER_DURATION_MAX).min(FILTER_DURATION_MAX)
 }
 
 /// The offers that are sent in one OFFERS event.
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(of(-3.0), DEFAULT_REFUSE);
         assert_eq!(of(f64::NAN), DEFAULT_REFUSE);
         assert_eq!(of(0.5), Duration::from_millis(500));
-        assert_eq!(of(4_294_967_295.0), MAXIMUM_REFUSAL);
-        assert_eq!(of(f64::INFINITY), MAXIMUM_REFUSAL);
+        assert_eq!(of(4_294_967_295.0), FILTER_DURATION_MAX);
+        assert_eq!(of(f64::INFINITY), FILTER_DURATION_MAX);
     }
 }

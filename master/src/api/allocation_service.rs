@@ -2,7 +2,7 @@
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
-use mezzo_master_allocator::{Claim, ClaimStanding, Explanation, Obstacle, Subject, Verdict};
+use mezzo_master_allocator::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, Subject};
 use mezzo_master_core::Answer;
 use mezzo_proto::v1::master::allocation_server::Allocation;
 use mezzo_proto::v1::master::claim::Standing;
@@ -108,7 +108,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
     }
 }
 
-fn judged(now: Now, verdict: Verdict) -> wire::AgentsVerdict {
+fn judged(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
     use agents_verdict::Obstacle as Told;
     let refused_ns = match verdict.obstacle {
         Some(Obstacle::Refused { until_ns }) => until_ns.saturating_sub(now.mono_ns),

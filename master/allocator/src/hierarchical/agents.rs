@@ -337,7 +337,7 @@ impl Agent {
 
     /// Corrupts the state, to test the invariant check.
     #[cfg(test)]
-    pub(super) fn forge_left(&mut self, left: Resources) {
+    pub(super) fn corrupt_left(&mut self, left: Resources) {
         self.left = FreeResources::new(left);
     }
 }

@@ -35,7 +35,7 @@ impl HierarchicalAllocator {
         })?;
         for client in self.tree.clients() {
             let (sum, agents) = held.remove(&client).unwrap_or_default();
-            let who = self.tree.who(client);
+            let who = self.tree.client_of(client);
             require(*self.tree.held(client) == sum, "held-is-the-sum", || {
                 format!(
                     "the allocations of client {who:?} sum to {sum:?}, but the role tree records \

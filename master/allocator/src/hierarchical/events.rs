@@ -12,7 +12,7 @@ use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
 use super::quotas::{open, reserved_below};
 use crate::{
-    AgentOptions, Allocation, Allocator, Explanation, FrameworkOptions, MAXIMUM_REFUSAL, Quota,
+    AgentOptions, Allocation, Allocator, Explanation, FILTER_DURATION_MAX, FrameworkOptions, Quota,
     Subject, Violation,
 };
 
@@ -30,7 +30,7 @@ impl Allocator for HierarchicalAllocator {
     fn remove_framework(&mut self, framework: &FrameworkId) {
         let Some(known) = self.frameworks.remove(framework) else { return };
         self.count_custom_minimum(!known.options.min_allocatable.is_empty(), false);
-        self.forget_refusals(framework, &known.options.roles);
+        self.forget_filters(framework, &known.options.roles);
         for role in &known.options.roles {
             self.settle(framework, role);
         }
@@ -50,7 +50,7 @@ impl Allocator for HierarchicalAllocator {
         known.active = false;
         known.options.constraints.clear();
         let roles = known.options.roles.clone();
-        self.forget_refusals(framework, &roles);
+        self.forget_filters(framework, &roles);
         self.settle_all(framework);
         self.wake(Now::default());
     }
@@ -67,7 +67,7 @@ impl Allocator for HierarchicalAllocator {
         let Some(known) = self.frameworks.get_mut(framework) else { return };
         let roles = known.named(roles);
         known.options.suppressed.retain(|role| !roles.contains(role));
-        self.forget_refusals(framework, &roles);
+        self.forget_filters(framework, &roles);
         self.settle_all(framework);
         let clients = roles.iter().filter_map(|role| self.tree.find(framework, role)).collect();
         self.schedule_clients(now, clients);
@@ -119,7 +119,7 @@ impl Allocator for HierarchicalAllocator {
         self.quotas.settle(agent, &self.tree);
         if let Some(number) = self.numbers.swap_remove(agent) {
             self.deactivate(number);
-            self.refusals.forget_agent(number);
+            self.offer_filters.forget_agent(number);
             self.quotas.forget_agent(number);
             self.hold_back.forget_agent(number);
             if let Some(gone) = self.agents.remove(number) {
@@ -229,8 +229,8 @@ impl Allocator for HierarchicalAllocator {
     ) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
         let mut until = refuse.map(|asked| {
-            let longest = self.frameworks.get(framework).map_or(MAXIMUM_REFUSAL, |known| {
-                self.refusal_budgets.longest_refusal(&known.refusal_usage)
+            let longest = self.frameworks.get(framework).map_or(FILTER_DURATION_MAX, |known| {
+                self.filter_budgets.longest_filter(&known.filter_usage)
             });
             now.plus(asked.max(self.config.pause).min(longest))
         });
@@ -280,7 +280,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn poll_timeout(&self) -> Option<u64> {
-        let ends = [self.due, self.refusals.next_end(), self.hold_back.next_end()];
+        let ends = [self.due, self.offer_filters.next_end(), self.hold_back.next_end()];
         ends.into_iter().flatten().min()
     }
 
@@ -300,7 +300,8 @@ impl HierarchicalAllocator {
         for (_, agent) in self.agents.iter() {
             consumed.add(&reserved_below(role, agent.total()));
             for (client, held) in agent.held() {
-                if self.tree.who(*client).is_some_and(|who| top_level_role(&who.role) == role) {
+                if self.tree.client_of(*client).is_some_and(|who| top_level_role(&who.role) == role)
+                {
                     consumed.add(&open(held));
                 }
             }

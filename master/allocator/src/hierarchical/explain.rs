@@ -7,11 +7,11 @@ use mezzo_types::{Quantities, Resources};
 
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentNo};
+use super::filter_cache::FilterCache;
 use super::pass::RESOURCES_PER_CHECK;
-use super::refusal_cache::RefusalCache;
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::scan_length;
-use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
+use crate::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
 
 /// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
 /// during which no offers are made. Beyond the limit, the frameworks at the end of the allocation order are omitted.
@@ -28,7 +28,7 @@ impl HierarchicalAllocator {
             Some(number) => vec![(number, self.agents.get(number)?)],
             None => self.agents.iter().collect(),
         };
-        let mut clients = self.concerned(subject);
+        let mut clients = self.clients_covered_by(subject);
         if clients.is_empty() && agent.is_none() {
             return None;
         }
@@ -42,7 +42,7 @@ impl HierarchicalAllocator {
         let left_out = clients.len().saturating_sub(most) as u64;
         let mut explanation = Explanation { left_out, ..Explanation::default() };
         for client in clients.into_iter().take(most) {
-            let Some(who) = self.tree.who(client) else { continue };
+            let Some(who) = self.tree.client_of(client) else { continue };
             if let Some(quota) = self.quotas.get(who.top) {
                 let consumed =
                     self.quotas.consumed(who.top).map(Quantities::from).unwrap_or_default();
@@ -63,13 +63,13 @@ impl HierarchicalAllocator {
 
     /// Returns the clients (frameworks in roles) that an explanation of `subject` covers. For an agent, these are all
     /// clients.
-    fn concerned(&self, subject: &Subject) -> Vec<NodeId> {
+    fn clients_covered_by(&self, subject: &Subject) -> Vec<NodeId> {
         match subject {
             Subject::Framework(framework) => self.tree.clients_of(framework),
             Subject::Role(role) => {
                 let below = format!("{role}/");
                 let is_below = |client: &NodeId| {
-                    let role_of = self.tree.who(*client).map(|client| &client.role);
+                    let role_of = self.tree.client_of(*client).map(|client| &client.role);
                     role_of.is_some_and(|other| **other == **role || other.starts_with(&below))
                 };
                 self.tree.clients().filter(is_below).collect()
@@ -104,9 +104,14 @@ impl HierarchicalAllocator {
 
     /// Groups the agents with free resources by the reason why they are not offered to the client (a framework in a
     /// role).
-    fn verdicts(&self, id: NodeId, client: &Client, agents: &[(AgentNo, &Agent)]) -> Vec<Verdict> {
+    fn verdicts(
+        &self,
+        id: NodeId,
+        client: &Client,
+        agents: &[(AgentNo, &Agent)],
+    ) -> Vec<AgentGroup> {
         let Some(preferences) = &client.preferences else { return Vec::new() };
-        let mut verdicts = Vec::<Verdict>::new();
+        let mut verdicts = Vec::<AgentGroup>::new();
         for (number, agent) in agents {
             if !agent.active || agent.left().resources.is_empty() {
                 continue;
@@ -121,10 +126,10 @@ impl HierarchicalAllocator {
                     id,
                     preferences,
                     &eligible,
-                    &mut RefusalCache::default(),
+                    &mut FilterCache::default(),
                 ),
             };
-            let is_like = |verdict: &&mut Verdict| match (&verdict.obstacle, &obstacle) {
+            let is_like = |verdict: &&mut AgentGroup| match (&verdict.obstacle, &obstacle) {
                 (Some(one), Some(other)) => one.is_like(other),
                 (one, other) => one == other,
             };
@@ -133,7 +138,9 @@ impl HierarchicalAllocator {
                     verdict.agents += 1;
                     verdict.obstacle = verdict.obstacle.min(obstacle);
                 }
-                None => verdicts.push(Verdict { obstacle, agents: 1, example: agent.id.clone() }),
+                None => {
+                    verdicts.push(AgentGroup { obstacle, agents: 1, example: agent.id.clone() })
+                }
             }
         }
         verdicts.sort_by_key(|verdict| std::cmp::Reverse(verdict.agents));

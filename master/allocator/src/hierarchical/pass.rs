@@ -10,9 +10,9 @@ use smallvec::SmallVec;
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentNo};
 use super::amounts::Amounts;
+use super::filter_cache::FilterCache;
 use super::preferences::{Preferences, suffices};
 use super::quotas::{QuotaPriority, open};
-use super::refusal_cache::RefusalCache;
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::ScanCache;
 use super::trace;
@@ -39,7 +39,7 @@ struct Pick {
 
 impl HierarchicalAllocator {
     pub(super) fn pass(&mut self, now: Now) -> Vec<Allocation> {
-        for (agent, client) in self.refusals.expire(now.mono_ns) {
+        for (agent, client) in self.offer_filters.expire(now.mono_ns) {
             self.work_queue.ask(agent, client);
             self.schedule(now);
         }
@@ -66,7 +66,7 @@ impl HierarchicalAllocator {
                 offers.extend(self.grant(number, pick));
                 // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
                 self.reindex(number);
-                if self.quotas.has_turned() {
+                if self.quotas.has_priority_changes() {
                     self.follow_quotas();
                 }
                 // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
@@ -104,14 +104,15 @@ impl HierarchicalAllocator {
         let kept = self.hold_back.keeps(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        let mut free_scans = ScanCache::<Eligible>::new(agent.total(), &agent.left().resources);
+        let mut free_scans =
+            ScanCache::<EligibleResources>::new(agent.total(), &agent.left().resources);
         let mut total_scans = ScanCache::<Amounts>::new(agent.total(), agent.total());
-        let mut compared = RefusalCache::default();
+        let mut compared = FilterCache::default();
         let left = agent.left();
         let scan = if left.plain { 0 } else { left.resources.iter().count() / RESOURCES_PER_CHECK };
         let mut ask = |id: NodeId, client| {
             *checks += 1;
-            if self.has_no_more_takers(agent, client) {
+            if self.can_stop_search(agent, client) {
                 return ControlFlow::Break(None);
             }
             let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
@@ -191,7 +192,7 @@ impl HierarchicalAllocator {
     /// It can stop if the role of `client` has reached its quota limit, because such roles sort last. Two cases are
     /// excepted, because a role at its limit might still get an offer: the agent has free reserved, revocable or shared
     /// resources, or some framework sets its own minimum offer size.
-    fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
+    fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0
             && agent.left().plain
@@ -205,9 +206,9 @@ impl HierarchicalAllocator {
         agent: &Agent,
         client: &Client,
         preferences: &Preferences,
-    ) -> Eligible {
+    ) -> EligibleResources {
         let all = &agent.left().resources;
-        let mut eligible = Eligible { part: None, by_limit: false, by_headroom: false };
+        let mut eligible = EligibleResources { part: None, by_limit: false, by_headroom: false };
         let mut part = None;
         if !agent.left().plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(all.filter(|resource| preferences.can_use(&client.role, resource)));
@@ -233,8 +234,8 @@ impl HierarchicalAllocator {
         agent: &Agent,
         client: NodeId,
         preferences: &Preferences,
-        eligible: &Eligible,
-        compared: &mut RefusalCache,
+        eligible: &EligibleResources,
+        compared: &mut FilterCache,
     ) -> Option<Obstacle> {
         if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
             return Some(Obstacle::Gpus);
@@ -248,22 +249,22 @@ impl HierarchicalAllocator {
         };
         if !suffices(amounts, &preferences.minimum, !resources.is_empty()) {
             return Some(match eligible {
-                Eligible { by_limit: true, .. } => Obstacle::Limit,
-                Eligible { by_headroom: true, .. } => Obstacle::Headroom,
+                EligibleResources { by_limit: true, .. } => Obstacle::Limit,
+                EligibleResources { by_headroom: true, .. } => Obstacle::Headroom,
                 _ => Obstacle::TooLittle,
             });
         }
         if !preferences.allow(agent) {
             return Some(Obstacle::Constraints);
         }
-        let until_ns = self.refusals.blocks(client, number, resources, compared)?;
+        let until_ns = self.offer_filters.blocks(client, number, resources, compared)?;
         Some(Obstacle::Refused { until_ns })
     }
 
     fn grant(&mut self, number: AgentNo, pick: Pick) -> Option<Allocation> {
         let Pick { client, part } = pick;
         let agent = self.agents.get_mut(number)?;
-        let who = self.tree.who(client)?;
+        let who = self.tree.client_of(client)?;
         let (framework, role, top) = (who.framework.clone(), who.role.clone(), who.top);
         let resources;
         if part.is_none() && agent.left().plain {
@@ -287,7 +288,7 @@ impl HierarchicalAllocator {
 }
 
 /// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
-pub(super) struct Eligible {
+pub(super) struct EligibleResources {
     /// The resources that may be offered, and their scalar amounts. `None` means all free resources of the agent.
     part: Option<(Resources, Amounts)>,
     /// True if a quota limit reduced the resources.

@@ -34,14 +34,14 @@ const WOKEN_PER_PASS: usize = 64;
 pub(super) struct Quotas {
     /// Quota state, keyed by the role's tree node.
     books: IdMap<NodeId, RoleQuota>,
-    awaited: BTreeMap<AgentId, Awaited>,
+    awaited: BTreeMap<AgentId, AwaitedAgent>,
     /// Sum of the free unreserved, non-revocable resources on all active agents.
     free: Amounts,
     /// Sum of all unmet guarantees.
     owed: Amounts,
     /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
     minimum: Arc<[Amounts]>,
-    headroom: Withheld,
+    headroom: WithheldAgents,
     /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
     turned: Vec<NodeId>,
     /// Roles whose offers were cut by their quota limit and whose consumption has decreased since. They may get offers
@@ -109,14 +109,14 @@ impl RoleQuota {
 }
 
 /// An agent that is known from before a failover and has not reregistered yet.
-struct Awaited {
+struct AwaitedAgent {
     total: Resources,
     used: BTreeMap<String, Resources>,
 }
 
 /// Agents whose resources were not offered, in order to keep enough free for quota guarantees.
 #[derive(Default)]
-struct Withheld {
+struct WithheldAgents {
     /// Agents whose resources must still be withheld for quota guarantees, because nothing relevant has changed since
     /// an allocation pass last checked them.
     seen: BTreeSet<AgentNo>,
@@ -135,7 +135,7 @@ struct Withheld {
     owes_more: bool,
 }
 
-impl Withheld {
+impl WithheldAgents {
     fn relax(&mut self) {
         match self.unseen.is_empty() {
             true => self.unseen = std::mem::take(&mut self.seen),
@@ -171,7 +171,7 @@ impl Withheld {
 /// The part of an agent's free resources that quotas allow to be offered to a role. The flags tell whether the role's
 /// own limit (`by_limit`) or the guarantees of other roles (`by_headroom`) made it smaller.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Chopped {
+pub(super) struct QuotaAllowance {
     pub(super) resources: Resources,
     pub(super) by_limit: bool,
     pub(super) by_headroom: bool,
@@ -305,7 +305,7 @@ impl Quotas {
     pub(super) fn wait_for(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
         self.settle(&agent, tree);
         self.reserve(&total, tree);
-        self.awaited.insert(agent, Awaited { total, used: BTreeMap::new() });
+        self.awaited.insert(agent, AwaitedAgent { total, used: BTreeMap::new() });
     }
 
     /// Adds to the resources that the role uses on an agent that has not reregistered since the failover.
@@ -345,7 +345,7 @@ impl Quotas {
     /// Undoes `wait_for` when the agent reregisters or is removed: its reservations and allocations from before the
     /// master failover stop counting towards quotas.
     pub(super) fn settle(&mut self, agent: &AgentId, tree: &RoleTree) {
-        let Some(Awaited { total, used }) = self.awaited.remove(agent) else { return };
+        let Some(AwaitedAgent { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
         for (role, resources) in &used {
             if let Some(role) = tree.top(role) {
@@ -357,7 +357,7 @@ impl Quotas {
     /// Returns the role's consumption on the agents that have not reregistered since the failover.
     pub(super) fn awaited(&self, role: &str) -> Amounts {
         let mut consumed = Amounts::default();
-        for Awaited { total, used } in self.awaited.values() {
+        for AwaitedAgent { total, used } in self.awaited.values() {
             consumed.add(&reserved_below(role, total));
             for (_, used) in used.iter().filter(|(holder, _)| top_level_role(holder) == role) {
                 consumed.add(&open(used));
@@ -377,12 +377,12 @@ impl Quotas {
 
     /// Returns the roles whose [`QuotaPriority`] changed since the last call, each with its new priority. The caller
     /// must move them in the allocation order.
-    pub(super) fn turned(&mut self) -> Vec<(NodeId, QuotaPriority)> {
+    pub(super) fn take_priority_changes(&mut self) -> Vec<(NodeId, QuotaPriority)> {
         let turned = std::mem::take(&mut self.turned);
         turned.into_iter().map(|role| (role, self.quota_priority(role))).collect()
     }
 
-    pub(super) fn has_turned(&self) -> bool {
+    pub(super) fn has_priority_changes(&self) -> bool {
         !self.turned.is_empty()
     }
 
@@ -394,10 +394,10 @@ impl Quotas {
 
     /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the guarantees of other
     /// roles.
-    pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> Chopped {
+    pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
         let book = self.books.get(&role);
         let mut taken = Amounts::default();
-        let mut chopped = Chopped::default();
+        let mut chopped = QuotaAllowance::default();
         for resource in resources.iter() {
             let Value::Scalar(amount) = resource.value else {
                 chopped.resources.insert(resource.clone());

@@ -203,7 +203,7 @@ impl RoleTree {
     }
 
     /// Returns the client (a framework in a role) of a leaf node.
-    pub(super) fn who(&self, node: NodeId) -> Option<&Client> {
+    pub(super) fn client_of(&self, node: NodeId) -> Option<&Client> {
         match &self.nodes.get(node.at())?.kind {
             Kind::Client(client) => Some(client),
             Kind::Role { .. } | Kind::Own => None,

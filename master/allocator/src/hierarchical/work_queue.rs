@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn yields_changed_agents_then_expired_refusals_then_rounds() {
+    fn yields_changed_agents_then_expired_filters_then_rounds() {
         let mut work_queue = work_queue(3);
         let (one, other) = (NodeId::from(1), NodeId::from(2));
         assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");

@@ -55,7 +55,7 @@ fn recovery_requeues_only_its_agent_and_offers_all_free_resources() {
 }
 
 #[test]
-fn refusal_blocks_only_declined_resources_until_it_expires() {
+fn filter_blocks_only_declined_resources_until_it_expires() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -91,7 +91,7 @@ fn declined_resources_go_to_another_framework() {
 }
 
 #[test]
-fn zero_refusal_lasts_for_minimum_pause() {
+fn zero_filter_lasts_for_minimum_pause() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -102,7 +102,7 @@ fn zero_refusal_lasts_for_minimum_pause() {
 }
 
 #[test]
-fn reviving_forgets_the_refusals_of_the_named_roles() {
+fn reviving_forgets_the_filters_of_the_named_roles() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["q", "r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -328,7 +328,7 @@ fn invariant_check_detects_double_offer() {
     // Simulate a faulty pass: allocated resources still count as free.
     let number = a.numbers[&AgentId::from("s1")];
     let agent = a.agents.get_mut(number).unwrap();
-    agent.forge_left(room(1, 0));
+    agent.corrupt_left(room(1, 0));
     assert_eq!(a.check_invariants().unwrap_err().name, "no-double-offer");
 }
 
@@ -560,7 +560,7 @@ fn pass_leaves_part_of_an_agent_with_many_reservations_to_the_next_pass() {
 #[test]
 fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
     let mut a = allocator();
-    a.refusal_budgets.bytes_max = 1;
+    a.filter_budgets.bytes_max = 1;
     let of = |principal: &str| FrameworkOptions {
         principal: Some(principal.to_owned()),
         ..in_roles(&["r"])

@@ -134,7 +134,7 @@ fn conversion(role: &str, back: bool) -> Conversion {
 
 /// Applies test events to an allocator, and tracks allocations and decline filters separately to check the allocator's
 /// results.
-struct Play {
+struct AllocatorHarness {
     allocator: HierarchicalAllocator,
     ms: u64,
     agents: Vec<(AgentId, Resources)>,
@@ -152,9 +152,9 @@ fn id(framework: usize) -> FrameworkId {
     format!("f{framework}").into()
 }
 
-impl Play {
+impl AllocatorHarness {
     fn new(sorter: Sorter) -> Self {
-        Play {
+        AllocatorHarness {
             allocator: ordered(sorter),
             ms: 0,
             agents: Vec::new(),
@@ -166,7 +166,7 @@ impl Play {
     }
 
     fn all(sorter: Sorter, events: &[Event]) -> Result<Self, TestCaseError> {
-        let mut play = Play::new(sorter);
+        let mut play = AllocatorHarness::new(sorter);
         for event in events {
             play.play(event);
             play.allocate()?;
@@ -345,7 +345,7 @@ proptest! {
 
     #[test]
     fn agrees_with_progressive_filling(events in vec(plain_event(), 1..60)) {
-        let mut play = Play::new(Sorter::Fair);
+        let mut play = AllocatorHarness::new(Sorter::Fair);
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
@@ -407,7 +407,7 @@ proptest! {
 proptest! {
     #[test]
     fn never_offers_allocated_or_refused_resources(sorter in sorter(), events in vec(event(), 1..120)) {
-        Play::all(sorter, &events)?;
+        AllocatorHarness::all(sorter, &events)?;
     }
 
     #[test]
@@ -415,18 +415,18 @@ proptest! {
         sorter in sorter(),
         events in vec(event_or_operation(), 1..120),
     ) {
-        Play::all(sorter, &events)?;
+        AllocatorHarness::all(sorter, &events)?;
     }
 
     #[test]
     fn the_same_history_gives_the_same_offers(sorter in sorter(), events in vec(event(), 1..80)) {
-        prop_assert_eq!(Play::all(sorter, &events)?.log, Play::all(sorter, &events)?.log);
+        prop_assert_eq!(AllocatorHarness::all(sorter, &events)?.log, AllocatorHarness::all(sorter, &events)?.log);
     }
 
     /// Once all decline filters have expired, every resource that can be offered is offered.
     #[test]
     fn eventually_offers_all_free_resources(sorter in sorter(), events in vec(event(), 1..80)) {
-        let mut play = Play::all(sorter, &events)?;
+        let mut play = AllocatorHarness::all(sorter, &events)?;
         play.play(&Event::AddFramework { framework: 0, roles: vec![0] });
         while let Some(next) = play.allocator.poll_timeout() {
             play.ms = play.ms.max(next.div_ceil(1_000_000));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use mezzo_types::Resources;
 
-use super::refusal_budget::Declined;
+use super::filter_budget::DeclinedResources;
 
 /// Minimum size of a list of declined resources, in bytes, for using the cache. Comparing a shorter list with the offer
 /// is faster than a cache lookup.
@@ -25,7 +25,7 @@ const OFFERS_MAX: usize = 64;
 /// Remembers whether a list of declined resources contains an offer. Both lists are identified by their memory
 /// addresses, so the results are valid only until a decline filter changes.
 #[derive(Default)]
-pub(super) struct RefusalCache {
+pub(super) struct FilterCache {
     /// Maps the address of an offer's resource list to a clone of that list and to the comparison results, which are
     /// keyed by the address of the declined list. The clone shares the offer's memory and keeps it allocated, so that
     /// no other offer can get the same address.
@@ -35,10 +35,10 @@ pub(super) struct RefusalCache {
     pub(super) checks: usize,
 }
 
-impl RefusalCache {
+impl FilterCache {
     /// Returns whether all resources in `offer` are among the `declined` resources, so that the filter blocks the
     /// offer.
-    pub(super) fn contains(&mut self, declined: &Declined, offer: &Resources) -> bool {
+    pub(super) fn contains(&mut self, declined: &DeclinedResources, offer: &Resources) -> bool {
         if declined.bytes() < BYTES_MIN {
             return declined.resources().contains(offer);
         }
@@ -60,7 +60,7 @@ impl RefusalCache {
 mod tests {
     use std::sync::Arc;
 
-    use super::super::refusal_budget::Usage;
+    use super::super::filter_budget::Usage;
     use super::*;
 
     fn list(count: u32) -> Resources {
@@ -70,10 +70,10 @@ mod tests {
     #[test]
     fn compares_a_shared_list_once_per_offer() {
         let usage = Arc::new(Usage::default());
-        let first = Declined::new(list(200), &usage, std::iter::empty());
-        let second = Declined::new(list(200), &usage, std::iter::once(&first));
-        let shorter = Declined::new(list(100), &usage, std::iter::once(&first));
-        let (mut cache, offer) = (RefusalCache::default(), list(150));
+        let first = DeclinedResources::new(list(200), &usage, std::iter::empty());
+        let second = DeclinedResources::new(list(200), &usage, std::iter::once(&first));
+        let shorter = DeclinedResources::new(list(100), &usage, std::iter::once(&first));
+        let (mut cache, offer) = (FilterCache::default(), list(150));
         assert!(cache.contains(&first, &offer));
         let checks = cache.checks;
         assert!(checks > 0);

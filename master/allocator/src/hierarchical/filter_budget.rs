@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use mezzo_types::{Resource, Resources, Value};
 
-use crate::MAXIMUM_REFUSAL;
+use crate::FILTER_DURATION_MAX;
 
 /// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents each.
 const BYTES_MAX: usize = 256 << 20;
 
 /// Maximum duration of a new decline filter while the principal's filters exceed their memory budget. Five seconds is
 /// also the default of Mesos' `refuse_seconds`.
-const SHORT_REFUSAL: Duration = Duration::from_secs(5);
+const SHORT_FILTER_DURATION: Duration = Duration::from_secs(5);
 
 /// Memory of one decline filter without its resources, in bytes.
 const FILTER_BYTES: usize = 32;
@@ -44,18 +44,18 @@ impl Usage {
 }
 
 /// The memory that decline filters use, per principal. Covers every principal that has frameworks or filters.
-pub(super) struct RefusalBudgets {
+pub(super) struct FilterBudgets {
     by_principal: BTreeMap<Option<String>, Weak<Usage>>,
     pub(super) bytes_max: usize,
 }
 
-impl Default for RefusalBudgets {
+impl Default for FilterBudgets {
     fn default() -> Self {
         Self { by_principal: BTreeMap::new(), bytes_max: BYTES_MAX }
     }
 }
 
-impl RefusalBudgets {
+impl FilterBudgets {
     /// Returns the counter that all frameworks of the principal share.
     pub(super) fn usage_of(&mut self, principal: &Option<String>) -> Arc<Usage> {
         if let Some(usage) = self.by_principal.get(principal).and_then(Weak::upgrade) {
@@ -69,9 +69,9 @@ impl RefusalBudgets {
 
     /// Returns the maximum duration of a new decline filter. The duration is short if the existing filters of the
     /// principal (`usage`) have used up its memory budget.
-    pub(super) fn longest_refusal(&self, usage: &Usage) -> Duration {
+    pub(super) fn longest_filter(&self, usage: &Usage) -> Duration {
         let has_room = usage.0.load(Ordering::Relaxed) < self.bytes_max;
-        if has_room { MAXIMUM_REFUSAL } else { SHORT_REFUSAL }
+        if has_room { FILTER_DURATION_MAX } else { SHORT_FILTER_DURATION }
     }
 }
 
@@ -91,25 +91,25 @@ impl Drop for List {
 
 /// The resources of one decline filter. Their memory counts against the budget of the framework's principal until this
 /// value is dropped.
-pub(super) struct Declined(Arc<List>);
+pub(super) struct DeclinedResources(Arc<List>);
 
-impl Declined {
+impl DeclinedResources {
     /// Creates a decline filter's resource list and adds its memory to `usage`, the principal's counter. To save
     /// memory, shares the list of a filter in `others` that has equal resources and the same principal.
     pub(super) fn new<'a>(
         resources: Resources,
         usage: &Arc<Usage>,
-        mut others: impl Iterator<Item = &'a Declined>,
+        mut others: impl Iterator<Item = &'a DeclinedResources>,
     ) -> Self {
         usage.add(FILTER_BYTES);
         let equal = others
             .find(|other| Arc::ptr_eq(&other.0.usage, usage) && other.0.resources == resources);
         if let Some(equal) = equal {
-            return Declined(Arc::clone(&equal.0));
+            return DeclinedResources(Arc::clone(&equal.0));
         }
         let bytes = OVERHEAD_BYTES + resources.iter().map(resource_bytes).sum::<usize>();
         usage.add(bytes);
-        Declined(Arc::new(List { resources, bytes, usage: Arc::clone(usage) }))
+        DeclinedResources(Arc::new(List { resources, bytes, usage: Arc::clone(usage) }))
     }
 
     pub(super) fn resources(&self) -> &Resources {
@@ -127,7 +127,7 @@ impl Declined {
     }
 }
 
-impl Drop for Declined {
+impl Drop for DeclinedResources {
     fn drop(&mut self) {
         self.0.usage.subtract(FILTER_BYTES);
     }

@@ -1,7 +1,7 @@
-//! Refusals (decline filters) by client (a framework in a role) and agent.
+//! Decline filters by client (a framework in a role) and agent.
 //!
-//! A refusal blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
-//! not blocked. Every client can have refusals on every agent, so a refusal is kept small and shares its resource list
+//! A filter blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
+//! not blocked. Every client can have filters on every agent, so a filter is kept small and shares its resource list
 //! with the declined offer.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use mezzo_types::Resources;
 
 use super::agent_set::AgentSet;
 use super::agents::AgentNo;
-use super::refusal_budget::{Declined, Usage};
-use super::refusal_cache::RefusalCache;
+use super::filter_budget::{DeclinedResources, Usage};
+use super::filter_cache::FilterCache;
 use super::roles::NodeId;
 
 /// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
@@ -23,25 +23,25 @@ const PER_PAIR: usize = 8;
 /// many filters before and after its position in the agent's list are searched for such a match.
 const NEIGHBOURS: usize = 8;
 
-struct Refusal {
+struct OfferFilter {
     client: NodeId,
-    refused: Declined,
+    refused: DeclinedResources,
     /// Expiry time, in monotonic nanoseconds.
     until: u64,
 }
 
 /// All decline filters that have not expired.
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(super) struct OfferFilters {
     /// Decline filters indexed by agent, then sorted by client (a framework in a role).
-    on: Vec<Vec<Refusal>>,
+    on: Vec<Vec<OfferFilter>>,
     /// The earliest expiry time of a decline filter, for each agent that has decline filters.
     ends: BTreeSet<(u64, AgentNo)>,
     /// The agents on which each client (a framework in a role) has decline filters.
     by: BTreeMap<NodeId, AgentSet>,
 }
 
-impl Refusals {
+impl OfferFilters {
     pub(super) fn refuse(
         &mut self,
         client: NodeId,
@@ -76,8 +76,9 @@ impl Refusals {
                 end -= 1;
             }
             let neighbours = all[end.saturating_sub(NEIGHBOURS)..].iter().take(2 * NEIGHBOURS);
-            let refused = Declined::new(refused, usage, neighbours.map(|other| &other.refused));
-            all.insert(end, Refusal { client, refused, until });
+            let refused =
+                DeclinedResources::new(refused, usage, neighbours.map(|other| &other.refused));
+            all.insert(end, OfferFilter { client, refused, until });
         });
         self.by.entry(client).or_default().insert(agent);
     }
@@ -89,13 +90,11 @@ impl Refusals {
         client: NodeId,
         agent: AgentNo,
         offer: &Resources,
-        cache: &mut RefusalCache,
+        cache: &mut FilterCache,
     ) -> Option<u64> {
         let all = self.on.get(agent.at()).filter(|all| !all.is_empty())?;
         let own = all[of(all, client)].iter();
-        own.filter(|refusal| cache.contains(&refusal.refused, offer))
-            .map(|refusal| refusal.until)
-            .max()
+        own.filter(|filter| cache.contains(&filter.refused, offer)).map(|filter| filter.until).max()
     }
 
     /// Removes expired decline filters and returns their agents and clients (frameworks in roles).
@@ -106,10 +105,10 @@ impl Refusals {
         {
             let from = ended.len();
             self.change(agent, |all| {
-                all.retain(|refusal| {
-                    let lasts = refusal.until > now_ns;
+                all.retain(|filter| {
+                    let lasts = filter.until > now_ns;
                     if !lasts {
-                        ended.push((agent, refusal.client));
+                        ended.push((agent, filter.client));
                     }
                     lasts
                 });
@@ -136,15 +135,15 @@ impl Refusals {
             agents.insert_all(&own);
         }
         for agent in agents.iter() {
-            self.change(agent, |all| all.retain(|refusal| !clients.contains(&refusal.client)));
+            self.change(agent, |all| all.retain(|filter| !clients.contains(&filter.client)));
         }
     }
 
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
         let mut gone = Vec::new();
         self.change(agent, |all| gone = std::mem::take(all));
-        for refusal in gone {
-            self.settle(refusal.client, agent);
+        for filter in gone {
+            self.settle(filter.client, agent);
         }
     }
 
@@ -163,9 +162,9 @@ impl Refusals {
     }
 
     /// Changes an agent's decline filters and updates its earliest expiry.
-    fn change(&mut self, agent: AgentNo, change: impl FnOnce(&mut Vec<Refusal>)) {
+    fn change(&mut self, agent: AgentNo, change: impl FnOnce(&mut Vec<OfferFilter>)) {
         let Some(all) = self.on.get_mut(agent.at()) else { return };
-        let first = |all: &[Refusal]| all.iter().map(|refusal| refusal.until).min();
+        let first = |all: &[OfferFilter]| all.iter().map(|filter| filter.until).min();
         let before = first(all);
         change(all);
         // Shrink the vector after many filters were removed, because the memory budget for decline filters does not
@@ -184,8 +183,8 @@ impl Refusals {
 }
 
 /// Returns the range of the client's decline filters in an agent's list. A client is a framework in a role.
-fn of(all: &[Refusal], client: NodeId) -> std::ops::Range<usize> {
-    let start = all.partition_point(|refusal| refusal.client < client);
-    let own = all[start..].iter().take_while(|refusal| refusal.client == client);
+fn of(all: &[OfferFilter], client: NodeId) -> std::ops::Range<usize> {
+    let start = all.partition_point(|filter| filter.client < client);
+    let own = all[start..].iter().take_while(|filter| filter.client == client);
     start..start + own.count()
 }
