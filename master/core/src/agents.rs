@@ -54,7 +54,7 @@ impl Master {
     ) {
         let agent = self.agents.of_link(link).cloned();
         if let Some(agent) = &agent {
-            self.heard(now, agent);
+            self.record_liveness(now, agent);
         }
         if let Some(message) = &message.message {
             self.statistics.agent_message_received(message);
@@ -113,7 +113,7 @@ impl Master {
     }
 
     /// Records that the agent is alive. Any message from the agent counts as a sign of life, not only a pong.
-    fn heard(&mut self, now: Now, id: &AgentId) {
+    fn record_liveness(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.heard = true;
         agent.silent_intervals = 0;

@@ -41,19 +41,19 @@ impl Ids {
     }
 
     /// Returns whether the number in the framework's id is too high to have been issued by this cluster.
-    pub(crate) fn is_invented_framework(&self, now: Now, id: &FrameworkId) -> bool {
+    pub(crate) fn is_forged_framework(&self, now: Now, id: &FrameworkId) -> bool {
         let number = self.number_in(id.as_str(), "-");
-        number.is_some_and(|number| number >= end_of_numbers(now, self.counters.next_framework))
+        number.is_some_and(|number| number >= id_number_limit(now, self.counters.next_framework))
     }
 
     /// Returns whether the agent id must be forged: it does not have this cluster's format, or its number is too high
     /// to have been issued.
-    pub(crate) fn is_invented_agent(&self, now: Now, id: &AgentId) -> bool {
+    pub(crate) fn is_forged_agent(&self, now: Now, id: &AgentId) -> bool {
         // Accept only the canonical spelling of the number. Otherwise `S7` and `S007` would be two agents with the same
         // number.
         let number = self.number_in(id.as_str(), "-S");
         let number = number.filter(|number| id.as_str().ends_with(&format!("-S{number}")));
-        number.is_none_or(|number| number >= end_of_numbers(now, self.counters.next_agent))
+        number.is_none_or(|number| number >= id_number_limit(now, self.counters.next_agent))
     }
 
     /// Returns the number in an id of this cluster. `mark` is the separator between the cluster's id and the number.
@@ -93,7 +93,7 @@ impl Master {
     /// Advances the counter past the number in the framework's id, so that the id is not issued again. Ignores a number
     /// that is too high to be genuine, so that a forged id cannot exhaust the counter.
     pub(crate) fn skip_framework_id(&mut self, now: Now, id: &FrameworkId) {
-        if self.ids.is_invented_framework(now, id) {
+        if self.ids.is_forged_framework(now, id) {
             return;
         }
         let number = self.ids.number_in(id.as_str(), "-");
@@ -121,7 +121,7 @@ impl Master {
 /// Returns the limit for the number at the end of an agent or framework id: an id at or above the limit counts as
 /// forged. `next` is the next number that the master would issue. The limit is higher than `next`, because after a
 /// restore from an older backup, genuine ids can be above `next`.
-fn end_of_numbers(now: Now, next: u64) -> u64 {
+fn id_number_limit(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }
 

@@ -71,7 +71,7 @@ impl Master {
             for resources in agent.ending() {
                 used += &resources.non_shared().unallocated();
             }
-            let enough = if agent.is_doubtful() {
+            let enough = if agent.has_failed_operation() {
                 agent.total().quantities().contains(&used.quantities())
             } else {
                 agent.total().contains(&used) && agent.total().contains(&shared)

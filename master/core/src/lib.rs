@@ -73,7 +73,7 @@ pub use registry::{Registry, is_default_weight, is_no_quota};
 pub use size::COMMAND_BYTES_MAX;
 pub use standby::Standby;
 pub use statistics::{
-    AgentMessages, CALL_TYPES, Count, EVENT_TYPES, Ending, FrameworkCounts, MessageCounts,
-    OPERATION_STATES, OPERATION_TYPES, OperationCounts, Statistics,
+    AgentMessages, CALL_TYPES, Count, EVENT_TYPES, FrameworkCounts, MessageCounts,
+    OPERATION_STATES, OPERATION_TYPES, OperationCounts, Statistics, TaskEndCause,
 };
 pub use tasks::{STATUS_BYTES_MAX, beginning};

@@ -122,7 +122,7 @@ impl Master {
             Input::Explain { request, subject } => self.explain(now, request, &subject),
             Input::Command { request, command } => self.operator_command(now, request, *command),
         }
-        self.follow_up(now);
+        self.run_deferred_work(now);
     }
 
     /// Runs the timers that are due at `now`. Call it when the time from [`Master::poll_timeout`] has passed.
@@ -141,12 +141,12 @@ impl Master {
                 Timer::Throttle(limit) => self.throttle_timeout(now, limit),
             }
         }
-        self.follow_up(now);
+        self.run_deferred_work(now);
     }
 
     /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
     /// agents, allocation, and inverse offers.
-    fn follow_up(&mut self, now: Now) {
+    fn run_deferred_work(&mut self, now: Now) {
         self.settle_drains(now);
         self.ask_for_descriptions();
         self.allocate_if_due(now);
@@ -254,7 +254,7 @@ impl Master {
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {
-            let change = ViewChange::TaskDelta(task.news(task.last_status.clone()));
+            let change = ViewChange::TaskDelta(task.to_delta(task.last_status.clone()));
             self.output.view(change);
         }
     }

@@ -96,7 +96,7 @@ impl Master {
                 continue;
             }
             if unavailability.is_some() {
-                self.inverse_offers.look_at(&allocation.agent);
+                self.inverse_offers.mark_changed(&allocation.agent);
             }
             let due_ns = self.config.offer_timeout.map(|timeout| now.plus(timeout));
             if let Some(due) = due_ns {
@@ -116,7 +116,7 @@ impl Master {
                 batches.push(Batch::default());
             }
             if let Some(batch) = batches.last_mut() {
-                batch.offers.push(as_known_to(framework.info(), offer));
+                batch.offers.push(adapt_to_framework(framework.info(), offer));
                 batch.bytes += bytes;
             }
             self.offers.insert(
@@ -270,7 +270,7 @@ fn on_the_wire(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resou
 
 /// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). Such frameworks compare `Resource` messages
 /// for equality, and the extra field would break the comparison.
-fn as_known_to(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
+fn adapt_to_framework(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     if !has_capability(info, Capability::MultiRole) {
         offer.allocation_info = None;
         offer.resources.iter_mut().for_each(|resource| resource.allocation_info = None);

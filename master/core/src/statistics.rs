@@ -75,7 +75,7 @@ impl MessageCounts {
 }
 
 /// The state, source and reason with which a task ended or became unreachable, as enum numbers.
-pub type Ending = (i32, i32, i32);
+pub type TaskEndCause = (i32, i32, i32);
 
 /// Numbers of messages from agents, by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -141,7 +141,7 @@ pub struct Statistics {
     pub agent_messages: AgentMessages,
     /// Number of ended tasks by state, source and reason. Statuses without a reason are not counted. The map stays
     /// small, because few combinations occur.
-    pub endings: Arc<BTreeMap<Ending, Arc<Count>>>,
+    pub endings: Arc<BTreeMap<TaskEndCause, Arc<Count>>>,
     pub operations: Arc<OperationCounts>,
     /// Counters of frameworks that subscribed to this leader. The counters of a completed framework are kept while the
     /// API still lists that framework.

@@ -21,7 +21,7 @@ impl Master {
                          let it join this cluster as a new agent"
                     ));
                 }
-                (!self.agents.contains(id) && self.ids.is_invented_agent(now, id)).then(|| {
+                (!self.agents.contains(id) && self.ids.is_forged_agent(now, id)).then(|| {
                     format!(
                         "agent '{id}' has an id that this cluster never issued: start the agent \
                          with an empty --work-dir to let it join as a new agent"

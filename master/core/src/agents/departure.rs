@@ -161,15 +161,19 @@ impl Master {
         for (framework, word) in words {
             self.send_status(framework, word, removed.max(forgotten));
         }
-        self.attend_all(now, agent.tasks());
+        self.manage_all_unattended(now, agent.tasks());
     }
 
     /// Removes each framework of the `lost` tasks if it is unattended (runs without a scheduler) and has no tasks left.
-    /// See `attend`.
-    pub(super) fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
+    /// See `manage_unattended`.
+    pub(super) fn manage_all_unattended(
+        &mut self,
+        now: Now,
+        lost: &BTreeSet<(FrameworkId, TaskId)>,
+    ) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
-        frameworks.into_iter().for_each(|framework| self.attend(now, framework));
+        frameworks.into_iter().for_each(|framework| self.manage_unattended(now, framework));
     }
 
     /// Removes an agent and its tasks without notifying frameworks. No notification is needed in the two cases that use
@@ -181,7 +185,7 @@ impl Master {
         self.forget_tasks(agent.tasks());
         self.end_operations(&agent, None);
         self.output.view(ViewChange::AgentRemoved(id.clone()));
-        self.attend_all(now, agent.tasks());
+        self.manage_all_unattended(now, agent.tasks());
     }
 }
 

@@ -186,7 +186,7 @@ impl Master {
         for (framework, status) in statuses {
             self.send_status(framework, status, position);
         }
-        self.attend_all(now, missing);
+        self.manage_all_unattended(now, missing);
     }
 
     /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or the agent lost the

@@ -297,7 +297,7 @@ impl Master {
         if deactivated {
             self.allocator.deactivate_agent(id);
         }
-        self.inverse_offers.look_at(id);
+        self.inverse_offers.mark_changed(id);
     }
 }
 

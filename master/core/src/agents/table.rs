@@ -42,7 +42,7 @@ pub(crate) struct Agents {
     /// Agents that are known from the registry and have not reregistered since the master failover.
     recovered: BTreeSet<AgentId>,
     /// Number of agents that the registry listed and that had to reregister when this master became the leader.
-    recovered_at_first: usize,
+    initially_recovered: usize,
     removals: Removals,
     /// Unreachable agents with the time at which each was marked, oldest first.
     unreachable: BTreeSet<(i64, AgentId)>,
@@ -188,7 +188,7 @@ impl Agents {
 
     /// Records how many agents have to reregister at the time when this master becomes the leader.
     pub(crate) fn begin_recovery(&mut self) {
-        self.recovered_at_first = self.recovered.len();
+        self.initially_recovered = self.recovered.len();
     }
 
     /// Returns the agents that are known from the registry and have not reregistered since the master failover.
@@ -196,8 +196,8 @@ impl Agents {
         &self.recovered
     }
 
-    pub(crate) fn recovered_at_first(&self) -> usize {
-        self.recovered_at_first
+    pub(crate) fn initially_recovered(&self) -> usize {
+        self.initially_recovered
     }
 
     /// Returns the unreachable agents with the time at which each was marked, oldest first.

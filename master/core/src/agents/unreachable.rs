@@ -38,7 +38,7 @@ impl Master {
         if missing.is_empty() {
             return;
         }
-        let share = 100.0 * missing.len() as f64 / self.agents.recovered_at_first().max(1) as f64;
+        let share = 100.0 * missing.len() as f64 / self.agents.initially_recovered().max(1) as f64;
         let limit = self.config.recovery_agent_removal_limit_percent;
         if share > limit {
             self.output.halt(format!(
@@ -46,7 +46,7 @@ impl Master {
                  more than --recovery-agent-removal-limit={limit}% allows to be marked unreachable: check that \
                  agents can reach this master, or raise the limit, then restart the master",
                 missing.len(),
-                self.agents.recovered_at_first(),
+                self.agents.initially_recovered(),
                 self.config.agent_reregister_timeout.as_secs_f64(),
             ));
             return;
@@ -160,7 +160,7 @@ impl Master {
         self.statistics.task_ended(framework_id, &status);
         status.unreachable_time = aware.then(|| time_info(now.unix_ns));
         let seen = unseen.then(|| ViewChange::Task(task.to_view(None)));
-        let news = ViewChange::TaskDelta(task.news(Some(Arc::new(status.clone()))));
+        let news = ViewChange::TaskDelta(task.to_delta(Some(Arc::new(status.clone()))));
         for change in seen.into_iter().chain([news]) {
             self.output.view(change);
         }

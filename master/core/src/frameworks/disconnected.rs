@@ -19,7 +19,7 @@ impl Master {
         let principal = principal.map(str::to_owned);
         self.start_failover(now, &id, Duration::ZERO);
         self.forget_disconnected(now, &principal);
-        self.attend(now, &id);
+        self.manage_unattended(now, &id);
     }
 
     /// Detaches the framework from its stream, which stops offers and events.

@@ -54,7 +54,7 @@ impl Master {
             if let Some(status) = &status {
                 self.statistics.task_ended(id, status);
             }
-            let news = TaskDelta { state: last, ..task.news(status) };
+            let news = TaskDelta { state: last, ..task.to_delta(status) };
             self.output.view(ViewChange::TaskDelta(news));
             agents.insert(task.agent.clone());
             self.agents.remove_task(&task.agent, &(id.clone(), task.id.clone()));

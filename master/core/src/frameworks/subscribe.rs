@@ -112,7 +112,7 @@ impl Master {
         self.frameworks.check_budget(known, principal, bytes)?;
         let Some(id) = &info.id else { return Ok(constraints) };
         let id = FrameworkId::from(id);
-        if self.ids.is_invented_framework(now, &id) {
+        if self.ids.is_forged_framework(now, &id) {
             return Err(format!(
                 "framework_info.id is '{id}', which this cluster never issued: subscribe without an id"
             ));

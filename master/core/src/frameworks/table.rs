@@ -21,7 +21,7 @@ use self::budget::FrameworkBudgets;
 pub(crate) use self::budget::{FrameworkBytes, owner};
 #[cfg(test)]
 pub(crate) use self::disconnected::DISCONNECTED_MAX;
-use self::disconnected::Disconnected;
+use self::disconnected::DisconnectedFrameworks;
 pub(crate) use self::framework::{Framework, has_capability, roles_of};
 use crate::input::StreamId;
 use crate::invariants::Violation;
@@ -32,7 +32,7 @@ use crate::tasks::{ExecutorKey, Task, TaskMut};
 pub(crate) struct Frameworks {
     by_id: BTreeMap<FrameworkId, Framework>,
     by_stream: BTreeMap<StreamId, FrameworkId>,
-    disconnected: Disconnected,
+    disconnected: DisconnectedFrameworks,
     budgets: FrameworkBudgets,
     /// Removed frameworks, whose ids cannot be reused.
     completed: Bans,

@@ -58,13 +58,13 @@ struct Limit {
     rate: CallRate,
     /// Earliest monotonic time for the next call.
     free_at_ns: u64,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<ThrottledCall>,
     /// Memory of the queued calls.
     waiting_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct ThrottledCall {
     request: RequestId,
     stream: Option<StreamId>,
     call: Box<Call>,
@@ -136,7 +136,7 @@ impl Master {
         if let Some(counts) = counts {
             counts.count_received();
         }
-        let mut waiting = Waiting { request, stream, call, task_infos, bytes: 0 };
+        let mut waiting = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
         let Some(at) = self.throttle.of(principal.as_deref()) else {
             return self.carry_out(now, waiting);
         };
@@ -189,8 +189,8 @@ impl Master {
         }
     }
 
-    fn carry_out(&mut self, now: Now, waiting: Waiting) {
-        let Waiting { request, stream, call, task_infos, .. } = waiting;
+    fn carry_out(&mut self, now: Now, waiting: ThrottledCall) {
+        let ThrottledCall { request, stream, call, task_infos, .. } = waiting;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
         // Update the principal's statistics before processing the call. A call such as TEARDOWN removes the framework,
         // which can also remove these statistics.

@@ -19,7 +19,7 @@ impl Framework {
 impl Master {
     /// For an unattended framework, acknowledges the pending status updates, and removes the framework once its last
     /// task has ended. Does nothing for other frameworks.
-    pub(crate) fn attend(&mut self, now: Now, id: &FrameworkId) {
+    pub(crate) fn manage_unattended(&mut self, now: Now, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id).filter(|of| of.is_unattended()) else {
             return;
         };

@@ -28,13 +28,13 @@ pub(crate) struct InverseOffers {
     out: BTreeMap<OfferId, (AgentId, FrameworkId)>,
     /// The inverse offer and the framework's response, by agent and framework. An entry is created when a framework
     /// holds resources on an agent that is scheduled for maintenance.
-    asked: BTreeMap<(AgentId, FrameworkId), Asked>,
+    asked: BTreeMap<(AgentId, FrameworkId), InverseOfferState>,
     /// Agents that may need inverse offers. They are checked once the current input has been handled.
     due: BTreeSet<AgentId>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct InverseOfferState {
     machine: MachineKey,
     outstanding: Option<OfferId>,
     /// Monotonic time before which the framework is not sent another inverse offer for the agent.
@@ -44,7 +44,7 @@ struct Asked {
 
 impl InverseOffers {
     /// Marks a changed agent to be checked for inverse offers.
-    pub(crate) fn look_at(&mut self, agent: &AgentId) {
+    pub(crate) fn mark_changed(&mut self, agent: &AgentId) {
         self.due.insert(agent.clone());
     }
 
@@ -126,12 +126,13 @@ impl Master {
                     ..v1::InverseOffer::default()
                 };
                 let machine = machine.clone();
-                let asked = self.inverse_offers.asked.entry(key.clone()).or_insert(Asked {
-                    machine,
-                    outstanding: None,
-                    refused_until_ns: 0,
-                    answer: None,
-                });
+                let asked =
+                    self.inverse_offers.asked.entry(key.clone()).or_insert(InverseOfferState {
+                        machine,
+                        outstanding: None,
+                        refused_until_ns: 0,
+                        answer: None,
+                    });
                 asked.outstanding = Some(offer.clone());
                 self.inverse_offers.out.insert(offer, key);
                 self.output.view(ViewChange::InverseOffer(inverse.clone()));
@@ -193,7 +194,7 @@ impl Master {
     /// Marks the agent to be checked for inverse offers again, because the `refuse_seconds` of a framework's last
     /// response have passed.
     pub(crate) fn inverse_filter_expired(&mut self, agent: &AgentId) {
-        self.inverse_offers.look_at(agent);
+        self.inverse_offers.mark_changed(agent);
     }
 
     /// Schedules inverse offers for the agents on which a newly connected framework has tasks.

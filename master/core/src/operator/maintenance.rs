@@ -191,7 +191,7 @@ impl Master {
         for agent in changed {
             self.rescind_offers_of_agent(now, &agent);
             self.rescind_inverse_offers_of_agent(&agent);
-            self.inverse_offers.look_at(&agent);
+            self.inverse_offers.mark_changed(&agent);
         }
         self.view_maintenance();
     }

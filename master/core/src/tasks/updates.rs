@@ -54,7 +54,7 @@ impl Master {
         }
         if task.waits_for(&status) || task.has_acknowledged(&status) {
             self.repeated_update(now, link, &framework, status, latest);
-            return self.attend(now, &framework);
+            return self.manage_unattended(now, &framework);
         }
         // The framework receives the full status. The master stores a truncated copy if it is large.
         let bytes = status_bytes(&status);
@@ -86,7 +86,7 @@ impl Master {
         self.set_task_state(now, &framework, &id, latest);
         self.view_task(&framework, &id);
         self.send_status(&framework, status, Position(0));
-        self.attend(now, &framework);
+        self.manage_unattended(now, &framework);
     }
 
     /// Handles an update that the agent sent again. If the framework has acknowledged the update, the acknowledgement

@@ -549,7 +549,7 @@ pub(crate) fn task(id: &str, agent: &str, text: &str) -> v1::TaskInfo {
 }
 
 /// A framework with a running task `t` that uses one CPU, on an agent with four CPUs.
-pub(super) struct Running {
+pub(super) struct RunningTask {
     pub(super) cluster: Cluster,
     pub(super) stream: StreamId,
     pub(super) id: v1::FrameworkId,
@@ -557,7 +557,7 @@ pub(super) struct Running {
     pub(super) agent: String,
 }
 
-pub(super) fn running() -> Running {
+pub(super) fn running() -> RunningTask {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));
@@ -566,5 +566,5 @@ pub(super) fn running() -> Running {
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_messages(link);
-    Running { cluster, stream, id, link, agent }
+    RunningTask { cluster, stream, id, link, agent }
 }

@@ -9,7 +9,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
-use super::cluster::{Cluster, Running, framework_info, running, task};
+use super::cluster::{Cluster, RunningTask, framework_info, running, task};
 use crate::{Answer, LinkId};
 
 const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
@@ -31,7 +31,7 @@ fn report_end(cluster: &mut Cluster, link: LinkId, id: &v1::FrameworkId) {
 
 #[test]
 fn resources_stay_allocated_until_the_agent_reports_the_end() {
-    let Running { mut cluster, link, stream, id, .. } = running();
+    let RunningTask { mut cluster, link, stream, id, .. } = running();
     let answer = cluster.call(stream, &id, call::Type::Teardown, |_| {});
     assert_eq!(answer, Ok(Answer::Accepted));
     assert_eq!(offered(&mut cluster), 3.0);
@@ -45,7 +45,7 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
 /// leader. Their resources must not be offered until the tasks have ended.
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
-    let Running { mut cluster, link, agent, stream, id } = running();
+    let RunningTask { mut cluster, link, agent, stream, id } = running();
     cluster.input(crate::Input::LinkClosed { link });
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     for _ in 0..2 {

@@ -5,14 +5,14 @@ use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::UNATTENDED;
 
-use super::cluster::{Running, framework_info, running};
+use super::cluster::{RunningTask, framework_info, running};
 use crate::Input;
 
 /// Regression test: an unattended framework has no scheduler, so the terminal status update of its task was never
 /// acknowledged. The task's agent could then not be drained, and the master kept the framework for a year.
 #[test]
 fn master_acknowledges_updates_of_unattended_framework() {
-    let Running { mut cluster, stream, id, link, .. } = running();
+    let RunningTask { mut cluster, stream, id, link, .. } = running();
     let label = v1::Label { key: UNATTENDED.to_owned(), value: None };
     let labels = Some(v1::Labels { labels: vec![label] });
     let info = v1::FrameworkInfo { id: Some(id.clone()), labels, ..framework_info(true) };

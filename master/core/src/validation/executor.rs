@@ -24,7 +24,7 @@ pub(crate) struct ExecutorContext<'a> {
 
 /// Resources that tasks and their executor take from the offers, with the offers' allocation role.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Wanted {
+pub(crate) struct RequiredResources {
     /// Resources of each task, in order.
     pub(crate) tasks: Vec<Resources>,
     /// Resources of the executor; `None` if it already exists.
@@ -37,7 +37,7 @@ pub(crate) fn executor_task(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
     of: &ExecutorContext<'_>,
-) -> Result<Wanted, String> {
+) -> Result<RequiredResources, String> {
     let wanted = executor_resources(executor, context, of)?;
     let executor_id = &executor.executor_id.value;
     let mut left = context.remaining.clone();
@@ -47,7 +47,7 @@ pub(crate) fn executor_task(
     let tasks = vec![task::for_executor(info, &Context { remaining: &left, ..*context })?];
     task::shares_no_cgroups(info)?;
     uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
-    Ok(Wanted { tasks, executor: wanted })
+    Ok(RequiredResources { tasks, executor: wanted })
 }
 
 /// Validates a task group. One invalid task fails the whole group.
@@ -57,7 +57,7 @@ pub(crate) fn task_group(
     context: &Context<'_>,
     of: &ExecutorContext<'_>,
     id_taken: impl Fn(&str) -> bool,
-) -> Result<Wanted, String> {
+) -> Result<RequiredResources, String> {
     if tasks.is_empty() {
         return Err("task_group.tasks is empty: a group must have at least one task".to_owned());
     }
@@ -115,7 +115,7 @@ pub(crate) fn task_group(
         all.push(resources);
     }
     uniform_revocability(executor_id, &all, wanted.as_ref())?;
-    Ok(Wanted { tasks: all, executor: wanted })
+    Ok(RequiredResources { tasks: all, executor: wanted })
 }
 
 /// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share a container.

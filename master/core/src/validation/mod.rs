@@ -17,7 +17,7 @@ mod quota;
 mod task;
 
 pub use call::scheduler_call;
-pub(crate) use executor::{ExecutorContext, Wanted, executor_task, task_group};
+pub(crate) use executor::{ExecutorContext, RequiredResources, executor_task, task_group};
 pub(crate) use framework::{framework_info, framework_update, roles_subset};
 pub(crate) use maintenance::{MachineKey, machines, schedule};
 pub(crate) use offer_preferences::{ConstraintsOfRoles, offer_constraints};

@@ -43,7 +43,7 @@ impl Agent {
 
     /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
     /// exist, because the master lets tasks use an operation's result before the agent confirms it.
-    pub(crate) fn is_doubtful(&self) -> bool {
+    pub(crate) fn has_failed_operation(&self) -> bool {
         self.doubtful
     }
 

@@ -16,11 +16,11 @@ pub(crate) const DISCONNECTED_MAX: usize = 1000;
 /// Disconnected frameworks by the principal that subscribed them, in order of disconnection. Unauthenticated frameworks
 /// share one list.
 #[derive(Debug, Default)]
-pub(super) struct Disconnected {
+pub(super) struct DisconnectedFrameworks {
     by_principal: BTreeMap<Option<String>, BTreeSet<(u64, FrameworkId)>>,
 }
 
-impl Disconnected {
+impl DisconnectedFrameworks {
     pub(super) fn add(&mut self, since_ns: u64, framework: &mut Framework) {
         self.remove(framework);
         framework.disconnected_ns = Some(since_ns);

@@ -199,7 +199,7 @@ impl Framework {
 }
 
 /// The parts of a framework that an update changed.
-pub(crate) struct Replaced {
+pub(crate) struct FrameworkChanges {
     pub(crate) info: bool,
     pub(crate) offer_constraints: bool,
 }
@@ -212,11 +212,11 @@ impl Frameworks {
         info: &v1::FrameworkInfo,
         offer_constraints: Arc<OfferConstraints>,
         bytes: FrameworkBytes,
-    ) -> Option<Replaced> {
+    ) -> Option<FrameworkChanges> {
         let framework = self.by_id.get_mut(id)?;
         self.budgets.replace(framework, bytes);
         let before = std::mem::replace(&mut framework.offer_constraints, offer_constraints);
-        let replaced = Replaced {
+        let replaced = FrameworkChanges {
             info: framework.info != *info,
             offer_constraints: before != framework.offer_constraints,
         };

@@ -14,21 +14,21 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::size;
 use crate::tasks::{Executor, ExecutorKey, Task};
-use crate::validation::{self, Context, ExecutorContext, Wanted};
+use crate::validation::{self, Context, ExecutorContext, RequiredResources};
 
 /// Protobuf tag of the field `TaskInfo.executor`: number 5, length-delimited.
 const TASK_INFO_EXECUTOR: u8 = 5 << 3 | 2;
 
 /// A decoded task, and its original encoded bytes if they are available.
-pub(super) type Received = (v1::TaskInfo, Option<Bytes>);
+pub(super) type ReceivedTask = (v1::TaskInfo, Option<Bytes>);
 
 /// Validated tasks for one executor.
-struct Checked {
+struct ValidatedTasks {
     /// Total size of the ACCEPT's tasks so far, including these tasks.
     task_bytes: usize,
-    tasks: Vec<Received>,
+    tasks: Vec<ReceivedTask>,
     executor: v1::ExecutorInfo,
-    wanted: Wanted,
+    wanted: RequiredResources,
 }
 
 impl Master {
@@ -56,7 +56,7 @@ impl Master {
         match checked {
             Ok((task_bytes, wanted)) => {
                 let tasks = vec![(task, bytes)];
-                let checked = Checked { task_bytes, tasks, executor, wanted };
+                let checked = ValidatedTasks { task_bytes, tasks, executor, wanted };
                 self.launch_checked(transaction, checked, false);
             }
             Err(message) => {
@@ -115,7 +115,7 @@ impl Master {
                     (task, bytes)
                 });
                 let tasks = tasks.collect();
-                let checked = Checked { task_bytes, tasks, executor, wanted };
+                let checked = ValidatedTasks { task_bytes, tasks, executor, wanted };
                 self.launch_checked(transaction, checked, true);
             }
             Err((reason, message)) => {
@@ -137,8 +137,8 @@ impl Master {
             Context<'_>,
             ExecutorContext<'_>,
             &dyn Fn(&str) -> bool,
-        ) -> Result<Wanted, String>,
-    ) -> Result<Wanted, String> {
+        ) -> Result<RequiredResources, String>,
+    ) -> Result<RequiredResources, String> {
         let Some(framework) = self.frameworks.get(&transaction.framework) else {
             return Err("the framework that launches the task has been removed".to_owned());
         };
@@ -165,10 +165,10 @@ impl Master {
     fn launch_checked(
         &mut self,
         transaction: &mut AcceptTransaction,
-        checked: Checked,
+        checked: ValidatedTasks,
         group: bool,
     ) {
-        let Checked { task_bytes, tasks, executor, wanted } = checked;
+        let ValidatedTasks { task_bytes, tasks, executor, wanted } = checked;
         transaction.task_bytes = task_bytes;
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
         let framework_info = Some(framework.info().clone());

@@ -201,7 +201,7 @@ impl Task {
     }
 
     /// Returns an update for the API view (the copy of the state that serves reads) with the task's state and `status`.
-    pub(crate) fn news(&self, status: Option<Arc<TaskStatus>>) -> TaskDelta {
+    pub(crate) fn to_delta(&self, status: Option<Arc<TaskStatus>>) -> TaskDelta {
         TaskDelta {
             framework: self.framework.clone(),
             task: self.id.clone(),
