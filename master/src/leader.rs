@@ -41,7 +41,7 @@ use crate::leader::inbox::Inbox;
 use crate::leader::log_entries::{Entries, TooLarge};
 use crate::leader::outbox::{Destination, Outbox};
 use crate::metrics::Meters;
-use crate::registry::replica::Notice;
+use crate::registry::replica::LogNotification;
 use crate::view::View;
 
 mod slow_frameworks;
@@ -110,11 +110,12 @@ impl Outgoing {
 
 /// Interface from the leader loop to the replicated log.
 pub(crate) trait Log {
-    /// Appends an entry to the log. The loop receives a `Notice::Committed` when the entry is committed.
+    /// Appends an entry to the log. The loop receives a `LogNotification::Committed` when the entry is committed.
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()>;
 
     /// Asks a quorum to confirm that this master still leads. The loop receives the confirmation as a
-    /// `Notice::Confirmed` with `token`. Returns false if this master is the only voter and needs no confirmation.
+    /// `LogNotification::Confirmed` with `token`. Returns false if this master is the only voter and needs no
+    /// confirmation.
     fn confirm(&self, token: u64) -> anyhow::Result<bool>;
 
     /// Returns a message if the disk is too full to accept new state.
@@ -217,17 +218,17 @@ impl<L: Log> Leader<L> {
         self
     }
 
-    /// Runs until the last handle is dropped, `stop` is set, or the leadership is lost, which closes `notices`.
+    /// Runs until the last handle is dropped, `stop` is set, or the leadership is lost, which closes `notifications`.
     ///
     /// # Errors
     /// The log rejected an entry, or the core halted. The master must stop leading.
     pub(crate) async fn run(
         mut self,
-        notices: mpsc::Receiver<Notice>,
+        notifications: mpsc::Receiver<LogNotification>,
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
-        let outcome = self.take_turns(notices, heartbeat, stop).await;
+        let outcome = self.take_turns(notifications, heartbeat, stop).await;
         // Drop the core in the background: that is slow for a large cluster, and connections should close at
         // once.
         let Self { core, .. } = self;
@@ -237,7 +238,7 @@ impl<L: Log> Leader<L> {
 
     async fn take_turns(
         &mut self,
-        mut notices: mpsc::Receiver<Notice>,
+        mut notifications: mpsc::Receiver<LogNotification>,
         mut heartbeat: Heartbeat,
         mut stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
@@ -260,11 +261,11 @@ impl<L: Log> Leader<L> {
             tokio::select! {
                 biased;
                 () = heartbeat.due() => {}
-                notice = notices.recv() => {
-                    let Some(notice) = notice else { return Ok(()) };
-                    self.notice(notice);
-                    while let Ok(notice) = notices.try_recv() {
-                        self.notice(notice);
+                notification = notifications.recv() => {
+                    let Some(notification) = notification else { return Ok(()) };
+                    self.notification(notification);
+                    while let Ok(notification) = notifications.try_recv() {
+                        self.notification(notification);
                     }
                 }
                 // Backpressure: take no input while the log is behind.
@@ -296,7 +297,7 @@ impl<L: Log> Leader<L> {
                 }
             }
             self.settle()?;
-            self.meters.dispatches.set(notices.len() as f64);
+            self.meters.dispatches.set(notifications.len() as f64);
             self.meters.queued.set(self.gathered.len() as f64);
         }
     }
@@ -368,10 +369,10 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    fn notice(&mut self, notice: Notice) {
-        match notice {
-            Notice::Committed => self.entry_committed(),
-            Notice::Confirmed { token } => self.confirmations.confirmed(token),
+    fn notification(&mut self, notification: LogNotification) {
+        match notification {
+            LogNotification::Committed => self.entry_committed(),
+            LogNotification::Confirmed { token } => self.confirmations.confirmed(token),
         }
     }
 

@@ -33,4 +33,4 @@ pub use offline::entry::EntryLine;
 pub use offline::recovery::{Recovery, RecoveryError, recover_from_minority};
 pub use offline::repair::repair;
 pub use offline::restore::{RestoreError, restore};
-pub use offline::stored::{MasterLine, Stored, Summary};
+pub use offline::store_contents::{MasterLine, StoreContents, Summary};

@@ -281,7 +281,7 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
     if url.user().is_none() && !is_encrypted {
         // `--insecure` does not override this rule, because all masters with remote peers and without TLS have that
         // flag.
-        if flags.access.can_know() {
+        if flags.access.can_authenticate() {
             return Err(MasterError::NoZooKeeperPassword);
         }
         tracing::warn!(

@@ -7,4 +7,4 @@ pub(crate) mod peers;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub(crate) mod restore;
-pub(crate) mod stored;
+pub(crate) mod store_contents;

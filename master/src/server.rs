@@ -96,7 +96,7 @@ impl Dispatcher {
         };
         match role {
             Role::Leading(api) => lead(api, request).await,
-            Role::Following { leader } => elsewhere(&request, leader.as_deref()),
+            Role::Following { leader } => redirect_to_leader(&request, leader.as_deref()),
         }
     }
 }
@@ -109,7 +109,7 @@ async fn lead(api: Router, request: Request<Body>) -> Response {
 }
 
 /// Redirects an HTTP or gRPC caller to the leader.
-fn elsewhere(request: &Request, leader: Option<&str>) -> Response {
+fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
     if is_grpc(request.headers()) {
         return refusal(leader).into_http::<Body>();
     }
@@ -151,23 +151,23 @@ mod tests {
     #[test]
     fn redirects_http_callers_like_mesos() {
         let json = "application/json";
-        let response = elsewhere(&asked("/api/v1/scheduler?x=1", json), Some("m2:5050"));
+        let response = redirect_to_leader(&asked("/api/v1/scheduler?x=1", json), Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
         assert_eq!(response.headers()[header::LOCATION], "//m2:5050/api/v1/scheduler?x=1");
-        let response = elsewhere(&asked("/master/redirect", json), Some("m2:5050"));
+        let response = redirect_to_leader(&asked("/master/redirect", json), Some("m2:5050"));
         assert_eq!(response.headers()[header::LOCATION], "//m2:5050");
-        let response = elsewhere(&asked("/state", json), None);
+        let response = redirect_to_leader(&asked("/state", json), None);
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
     }
 
     #[test]
     fn returns_leader_in_grpc_metadata() {
         let request = asked("/mezzo.internal.v1.AgentLink/Connect", "application/grpc");
-        let response = elsewhere(&request, Some("m2:5050"));
+        let response = redirect_to_leader(&request, Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::OK);
         assert_eq!(response.headers()["grpc-status"], "14");
         assert_eq!(response.headers()[LEADER], "m2:5050");
-        let response = elsewhere(&request, None);
+        let response = redirect_to_leader(&request, None);
         assert!(response.headers().get(LEADER).is_none());
     }
 }

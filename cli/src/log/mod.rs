@@ -5,7 +5,7 @@ mod backup;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use mezzo_master::{EntryLine, MasterLine, Stored, Summary};
+use mezzo_master::{EntryLine, MasterLine, StoreContents, Summary};
 
 use crate::arguments::{Global, hidden_connection_flags, hidden_global_flags};
 use crate::failure::Failure;
@@ -105,8 +105,8 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<(), Fail
     }
 }
 
-fn read(place: &WorkDir) -> Result<Stored, Failure> {
-    Stored::read(&place.work_dir).map_err(|error| Failure::of(&error))
+fn read(place: &WorkDir) -> Result<StoreContents, Failure> {
+    StoreContents::read(&place.work_dir).map_err(|error| Failure::of(&error))
 }
 
 fn inspect(global: &Global, arguments: &InspectArguments) -> Result<(), Failure> {

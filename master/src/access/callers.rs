@@ -10,6 +10,6 @@ pub(crate) fn caller_by(principal: &str, acls: &str) -> Caller {
 }
 
 /// Returns an anonymous caller with all permissions.
-pub(crate) fn anybody() -> Caller {
+pub(crate) fn unrestricted() -> Caller {
     Caller::new(None, Arc::default())
 }

@@ -104,11 +104,11 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
-        agents: claim.agents.into_iter().map(|verdict| judged(now, verdict)).collect(),
+        agents: claim.agents.into_iter().map(|verdict| agent_group_to_wire(now, verdict)).collect(),
     }
 }
 
-fn judged(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
+fn agent_group_to_wire(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
     use agents_verdict::Obstacle as Told;
     let refused_ns = match verdict.obstacle {
         Some(Obstacle::Refused { until_ns }) => until_ns.saturating_sub(now.mono_ns),

@@ -12,7 +12,7 @@ use mezzo_http_server::query_value;
 
 use super::Context;
 use super::scheduler_http::refuse;
-use crate::view::{Answer, TasksQuery, View};
+use crate::view::{ChunkedBody, TasksQuery, View};
 
 /// Default `limit` of `/tasks`, as in Mesos.
 const TASKS: usize = 100;
@@ -111,7 +111,7 @@ pub(super) fn script(query: Option<&str>) -> Result<Option<String>, Response> {
 }
 
 /// Wraps the response in the JSONP callback, if any. Also returns the content type.
-pub(super) fn wrap(mut answer: Answer, script: Option<String>) -> (Answer, &'static str) {
+pub(super) fn wrap(mut answer: ChunkedBody, script: Option<String>) -> (ChunkedBody, &'static str) {
     let Some(function) = script else { return (answer, "application/json") };
     let head = Bytes::from(format!("{function}("));
     let tail = Bytes::from_static(b");");

@@ -42,7 +42,7 @@ impl Api {
     fn list(&self) -> Vec<MasterStatus> {
         let log = self.membership.status();
         let mut masters = self.masters.all();
-        for said in self.masters.said() {
+        for said in self.masters.announced_records() {
             if let Some(master) = masters.get_mut(&said.node_id) {
                 (master.release, master.format) = (said.release, said.format);
             }

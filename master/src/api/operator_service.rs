@@ -26,7 +26,7 @@ use super::reads;
 use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
-use crate::leader::handle::Gone;
+use crate::leader::handle::LeaderGone;
 use crate::view::{CloseReason, Watch};
 
 const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";
@@ -35,9 +35,9 @@ const SUBSCRIBE: &str = "/mezzo.v1.master.Operator/Subscribe";
 
 /// A protobuf message that is already encoded, held as a list of byte chunks.
 #[derive(Debug, Default, Clone)]
-struct Encoded(Vec<Bytes>);
+struct EncodedMessage(Vec<Bytes>);
 
-impl Message for Encoded {
+impl Message for EncodedMessage {
     fn encode_raw(&self, buffer: &mut impl BufMut) {
         for part in &self.0 {
             buffer.put_slice(part);
@@ -51,7 +51,7 @@ impl Message for Encoded {
         _: &mut impl Buf,
         _: DecodeContext,
     ) -> Result<(), prost::DecodeError> {
-        // Ignore the field: `Encoded` is only sent, never decoded.
+        // Ignore the field: `EncodedMessage` is only sent, never decoded.
         Ok(())
     }
 
@@ -102,21 +102,21 @@ where
         let context = self.context.clone();
         match request.uri().path() {
             INVOKE => async move {
-                let codec = CheckedCodec::<Encoded, Bytes>::default();
+                let codec = CheckedCodec::<EncodedMessage, Bytes>::default();
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.unary(Invoke(context), request).await)
             }
             .boxed(),
             LIST => async move {
-                let codec = CheckedCodec::<Encoded, Bytes>::default();
+                let codec = CheckedCodec::<EncodedMessage, Bytes>::default();
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.server_streaming(List(context), request).await)
             }
             .boxed(),
             SUBSCRIBE => async move {
-                let codec = CheckedCodec::<Encoded, SubscribeRequest>::default();
+                let codec = CheckedCodec::<EncodedMessage, SubscribeRequest>::default();
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(SMALL_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.server_streaming(Subscribe(context), request).await)
@@ -139,8 +139,8 @@ async fn decode_call(budget: &Budget, message: Bytes) -> Result<Call, Status> {
 struct Invoke(Context);
 
 impl UnaryService<Bytes> for Invoke {
-    type Response = Encoded;
-    type Future = BoxFuture<'static, Result<tonic::Response<Encoded>, Status>>;
+    type Response = EncodedMessage;
+    type Future = BoxFuture<'static, Result<tonic::Response<EncodedMessage>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let context = self.0.clone();
@@ -153,13 +153,13 @@ impl UnaryService<Bytes> for Invoke {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
                 };
                 let answer = context.readers.make(make).await.map_err(failed)?;
-                return Ok(tonic::Response::new(Encoded(answer.parts)));
+                return Ok(tonic::Response::new(EncodedMessage(answer.parts)));
             }
             let response = invoke(&context, call, &caller)
                 .await
                 .map_err(|error| status(error.code, error.message))?
                 .unwrap_or_default();
-            Ok(tonic::Response::new(Encoded(vec![response.encode_to_vec().into()])))
+            Ok(tonic::Response::new(EncodedMessage(vec![response.encode_to_vec().into()])))
         }
         .boxed()
     }
@@ -168,7 +168,7 @@ impl UnaryService<Bytes> for Invoke {
 struct List(Context);
 
 impl ServerStreamingService<Bytes> for List {
-    type Response = Encoded;
+    type Response = EncodedMessage;
     type ResponseStream = Messages;
     type Future = BoxFuture<'static, Result<tonic::Response<Messages>, Status>>;
 
@@ -195,7 +195,7 @@ impl ServerStreamingService<Bytes> for List {
             let memory = ResponseMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
                 let _ = &memory;
-                Ok(Encoded(piece.parts))
+                Ok(EncodedMessage(piece.parts))
             });
             Ok(tonic::Response::new(Box::pin(futures::stream::iter(pieces)) as Messages))
         }
@@ -205,17 +205,17 @@ impl ServerStreamingService<Bytes> for List {
 
 fn failed(response: axum::response::Response) -> Status {
     if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
-        return unavailable(Gone);
+        return unavailable(LeaderGone);
     }
     Status::internal("could not build the response; see the master's log")
 }
 
 struct Subscribe(Context);
 
-type Messages = Pin<Box<dyn Stream<Item = Result<Encoded, Status>> + Send>>;
+type Messages = Pin<Box<dyn Stream<Item = Result<EncodedMessage, Status>> + Send>>;
 
 impl ServerStreamingService<SubscribeRequest> for Subscribe {
-    type Response = Encoded;
+    type Response = EncodedMessage;
     type ResponseStream = Messages;
     type Future = BoxFuture<'static, Result<tonic::Response<Messages>, Status>>;
 
@@ -229,7 +229,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
                 (watch, first)
             });
             let (watch, first) = made.await.map_err(failed)?;
-            let state = (Some(watch), vec![Encoded(first.parts)].into_iter());
+            let state = (Some(watch), vec![EncodedMessage(first.parts)].into_iter());
             let events = futures::stream::unfold(state, |(watch, mut waiting)| async move {
                 // `watch` is `None` after the final error was sent, which ends the stream.
                 let mut watch = watch?;
@@ -249,9 +249,9 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
     }
 }
 
-async fn next(watch: &mut Watch) -> Result<Vec<Encoded>, CloseReason> {
+async fn next(watch: &mut Watch) -> Result<Vec<EncodedMessage>, CloseReason> {
     let events = watch.messages().await?;
-    Ok(events.into_iter().map(|event| Encoded(vec![event])).collect())
+    Ok(events.into_iter().map(|event| EncodedMessage(vec![event])).collect())
 }
 
 fn ended(watch: &Watch, cut: &CloseReason) -> Status {

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::scheduler_http::{refuse, unavailable};
 use crate::leader::handle::Handle;
-use crate::view::{Answer, View};
+use crate::view::{ChunkedBody, View};
 
 /// Maximum total size in bytes of old state snapshots that are kept in memory only because slow clients are still
 /// reading responses built from them. Enough for a few copies of a large cluster's state.
@@ -85,7 +85,7 @@ impl Readers {
     /// Sends a response, compressed if it is large enough and the caller accepts gzip.
     pub(crate) fn send(
         &self,
-        answer: Answer,
+        answer: ChunkedBody,
         kind: &str,
         headers: &HeaderMap,
         budget: &Budget,
@@ -184,7 +184,7 @@ mod tests {
         let parts: Vec<Bytes> =
             (0..300_u32).map(|at| Bytes::from(at.to_string().repeat(1000))).collect();
         let whole = parts.concat();
-        let answer = Answer { bytes: whole.len(), parts };
+        let answer = ChunkedBody { bytes: whole.len(), parts };
         let plain = readers.send(answer.clone(), "application/json", &HeaderMap::new(), &budget);
         assert!(plain.headers().get(header::CONTENT_ENCODING).is_none());
         assert_eq!(body(plain).await, whole);

@@ -130,7 +130,7 @@ pub(crate) async fn begin(
     context: &Context,
     caller: Caller,
     encoding: Encoding,
-) -> Result<(Watch, crate::view::Answer), Response> {
+) -> Result<(Watch, crate::view::ChunkedBody), Response> {
     context
         .readers
         .make(move |view| {

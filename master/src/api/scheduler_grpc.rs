@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
-use crate::leader::handle::{Gone, Handle, PendingRequest, Subscription};
+use crate::leader::handle::{Handle, LeaderGone, PendingRequest, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
 /// reading calls from that client.
@@ -57,7 +57,7 @@ impl Api {
         };
         let budget = self.context.budget.clone();
         let decode = move |first: Bytes| measure(&first).and_then(|first| first.decode(&budget));
-        let Received { seq, call, charge, .. } =
+        let DecodedCall { seq, call, charge, .. } =
             parse_message(first, Charge::default(), decode).await?;
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
@@ -81,7 +81,7 @@ impl Api {
 }
 
 /// A call that is queued for the leader loop.
-struct Pending {
+struct PendingCall {
     seq: u64,
     begun: PendingRequest,
     /// Keeps the call's memory reserved in the global request budget (through the `Handle`) and in the client's own
@@ -91,11 +91,11 @@ struct Pending {
     slot: mpsc::OwnedPermit<CallResult>,
 }
 
-impl Pending {
+impl PendingCall {
     /// Waits for the result and queues it, unless the leader loop has ended. Frees the call's memory even if the client
     /// does not read.
     async fn finish(self) {
-        let Pending { seq, begun, held, slot } = self;
+        let PendingCall { seq, begun, held, slot } = self;
         let Ok(result) = begun.answer().await else { return };
         drop(held);
         slot.send(to_result(seq, result));
@@ -131,8 +131,8 @@ async fn read_calls(
 ) {
     let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
     // Send results as they complete, so that a rate-limited call does not delay other results.
-    let (pending, queued) = mpsc::channel::<Pending>(CALLS_MAX);
-    tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, Pending::finish));
+    let (pending, queued) = mpsc::channel::<PendingCall>(CALLS_MAX);
+    tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, PendingCall::finish));
     loop {
         // Release the memory budget of the previous call before reserving a slot for the next result. Reserving blocks
         // while the client has too many unread results, so the client could otherwise hold that memory indefinitely.
@@ -156,7 +156,7 @@ async fn read_calls(
             let decode = move |_: Bytes| measured.decode(&budget);
             Ok((parse_message(bytes, Charge::default(), decode).await?, room))
         };
-        let (Received { seq, call, task_infos, charge }, room_taken) = match received.await {
+        let (DecodedCall { seq, call, task_infos, charge }, room_taken) = match received.await {
             Ok(received) => received,
             // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
             // reading.
@@ -174,14 +174,14 @@ async fn read_calls(
         let begun = handle.begin_call(Some(stream), call, task_infos).await;
         let Ok(begun) = begun else { return };
         let held = (handle, room_taken);
-        if pending.send(Pending { seq, begun, held, slot }).await.is_err() {
+        if pending.send(PendingCall { seq, begun, held, slot }).await.is_err() {
             return;
         }
     }
 }
 
 /// A decoded call, with the original bytes of its tasks.
-struct Received {
+struct DecodedCall {
     seq: u64,
     call: Call,
     task_infos: Vec<Bytes>,
@@ -190,7 +190,7 @@ struct Received {
 }
 
 /// A call whose size is known but that is not decoded yet.
-struct Measured {
+struct MeasuredCall {
     seq: u64,
     bytes: Bytes,
     /// Memory that the call will take once it is decoded, in bytes.
@@ -199,22 +199,22 @@ struct Measured {
 
 /// Computes the memory that a call will take once it is decoded. Applies the same checks and error messages as the HTTP
 /// API.
-fn measure(request: &Bytes) -> Result<Measured, Status> {
+fn measure(request: &Bytes) -> Result<MeasuredCall, Status> {
     let (seq, bytes) = raw::connect_request(request).map_err(bad)?;
     let size = decoded_size::<Call>(&bytes).map_err(bad)?;
-    Ok(Measured { seq, bytes, size })
+    Ok(MeasuredCall { seq, bytes, size })
 }
 
-impl Measured {
+impl MeasuredCall {
     fn kib(&self) -> u32 {
         u32::try_from(self.size / 1024 + 1).unwrap_or(u32::MAX).min(CALLS_KIB)
     }
 
-    fn decode(self, budget: &Budget) -> Result<Received, Status> {
-        let Measured { seq, bytes, size } = self;
+    fn decode(self, budget: &Budget) -> Result<DecodedCall, Status> {
+        let MeasuredCall { seq, bytes, size } = self;
         let charge = budget.charge(size)?;
         let (call, task_infos) = decode_protobuf(&bytes).map_err(bad)?;
-        Ok(Received { seq, call, task_infos, charge })
+        Ok(DecodedCall { seq, call, task_infos, charge })
     }
 }
 
@@ -245,7 +245,7 @@ fn to_result(seq: u64, result: Result<Answer, Refusal>) -> CallResult {
     }
 }
 
-pub(crate) fn unavailable(gone: Gone) -> Status {
+pub(crate) fn unavailable(gone: LeaderGone) -> Status {
     Status::unavailable(gone.to_string())
 }
 

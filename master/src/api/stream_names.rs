@@ -10,12 +10,12 @@ use mezzo_master_core::{Refusal, StreamId};
 /// look-up only.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StreamNames {
-    open: Arc<Mutex<HashMap<String, Named>>>,
+    open: Arc<Mutex<HashMap<String, StreamEntry>>>,
 }
 
 /// A subscription, and the authenticated principal that opened it.
 #[derive(Debug)]
-struct Named {
+struct StreamEntry {
     stream: StreamId,
     principal: Option<String>,
 }
@@ -24,7 +24,7 @@ impl StreamNames {
     /// Generates the `Mesos-Stream-Id` for a stream. The value is a UUID, because clients require that format.
     pub(crate) fn add(&self, stream: StreamId, principal: Option<String>) -> String {
         let name = uuid::Uuid::new_v4().to_string();
-        self.lock().insert(name.clone(), Named { stream, principal });
+        self.lock().insert(name.clone(), StreamEntry { stream, principal });
         name
     }
 
@@ -50,7 +50,7 @@ impl StreamNames {
         self.lock().remove(name);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Named>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, StreamEntry>> {
         // Ignore lock poisoning: a panic under the lock cannot leave the map inconsistent.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -33,13 +33,13 @@ struct Shared {
     own: MasterRecord,
     peers: Peers,
     identity: Identity,
-    known: Mutex<Known>,
+    known: Mutex<CommittedMasters>,
     dialled: Mutex<BTreeSet<u64>>,
 }
 
 /// Committed master records and registry format.
 #[derive(Debug, Default)]
-struct Known {
+struct CommittedMasters {
     records: BTreeMap<u64, MasterRecord>,
     format: u32,
 }
@@ -116,7 +116,7 @@ impl Masters {
 
     /// Returns the records (address, release and format) that the masters sent when they connected. They may be newer
     /// than the records in the registry.
-    pub(crate) fn said(&self) -> Vec<MasterRecord> {
+    pub(crate) fn announced_records(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
             // A master of Mezzo's first release sends no bytes, and empty input decodes as an empty `MasterRecord`.
@@ -129,7 +129,7 @@ impl Masters {
     }
 
     /// Returns a watch that changes when a peer announces a new record.
-    pub(crate) fn hearing(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
+    pub(crate) fn watch_announcements(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
         self.heard.clone()
     }
 
@@ -173,7 +173,7 @@ impl Masters {
         self.shared.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, CommittedMasters> {
         self.shared.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

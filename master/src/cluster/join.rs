@@ -56,7 +56,7 @@ pub(crate) struct StoredIdentity {
 
 /// Result of a successful join.
 #[derive(Debug)]
-pub(crate) struct Joined {
+pub(crate) struct JoinOutcome {
     pub(crate) node_id: u64,
     /// Node ids and addresses of all masters.
     pub(crate) masters: Vec<(u64, String)>,
@@ -69,7 +69,7 @@ pub(crate) async fn join(
     identity: &Identity,
     own: &MasterRecord,
     former: Option<&StoredIdentity>,
-) -> Result<Joined, JoinError> {
+) -> Result<JoinOutcome, JoinError> {
     let until = Instant::now() + JOIN_TIMEOUT;
     let mut last = String::new();
     for round in 0.. {
@@ -109,7 +109,7 @@ async fn ask(
     identity: &Identity,
     own: &MasterRecord,
     former: Option<&StoredIdentity>,
-) -> Result<Result<Joined, JoinError>, Status> {
+) -> Result<Result<JoinOutcome, JoinError>, Status> {
     let endpoint = identity
         .endpoint_at(round, ServerKind::Master, address)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -122,7 +122,7 @@ async fn ask(
         let MasterRecord { address, release, format, .. } = own.clone();
         let request = AddMasterRequest { address, release, format };
         let added = client.add(request).await?.into_inner();
-        return Ok(Ok(Joined { node_id: added.node_id, masters: pairs(added.masters) }));
+        return Ok(Ok(JoinOutcome { node_id: added.node_id, masters: pairs(added.masters) }));
     };
     Ok(rejoin(former, &own.address, client.list(ListMastersRequest {}).await?.into_inner()))
 }
@@ -132,7 +132,7 @@ fn rejoin(
     former: &StoredIdentity,
     own: &str,
     cluster: ListMastersResponse,
-) -> Result<Joined, JoinError> {
+) -> Result<JoinOutcome, JoinError> {
     let StoredIdentity { node_id, cluster_id } = former.clone();
     if !cluster_id.is_empty() && cluster_id != cluster.cluster_id {
         return Err(JoinError::OtherCluster { found: cluster_id, expected: cluster.cluster_id });
@@ -142,7 +142,7 @@ fn rejoin(
         Some(known) if known.active && known.address != own => {
             Err(JoinError::Copy { node_id, address: known.address.clone() })
         }
-        Some(_) => Ok(Joined { node_id, masters: pairs(cluster.masters) }),
+        Some(_) => Ok(JoinOutcome { node_id, masters: pairs(cluster.masters) }),
     }
 }
 

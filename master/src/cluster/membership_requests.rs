@@ -31,7 +31,7 @@ struct Shared {
 
 /// A channel that receives the reason if raft rejects a membership or leadership request. If the request succeeds, the
 /// channel receives nothing, and closes later when old requests are cleaned up.
-pub(crate) type Refused = oneshot::Receiver<DropReason>;
+pub(crate) type RejectionReceiver = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {
     pub(crate) fn new(log: Log) -> Self {
@@ -44,12 +44,15 @@ impl MembershipRequests {
         self.shared.log.status()
     }
 
-    pub(crate) fn change(&self, change: MembershipChange) -> Result<Refused, ProposeError> {
+    pub(crate) fn change(
+        &self,
+        change: MembershipChange,
+    ) -> Result<RejectionReceiver, ProposeError> {
         let (token, refused) = self.begin();
         self.shared.log.change_members(token, change).map(|()| refused)
     }
 
-    pub(crate) fn hand_over(&self, node_id: u64) -> Result<Refused, ProposeError> {
+    pub(crate) fn hand_over(&self, node_id: u64) -> Result<RejectionReceiver, ProposeError> {
         let (token, refused) = self.begin();
         self.shared.log.transfer_leader(token, node_id).map(|()| refused)
     }
@@ -87,7 +90,7 @@ impl MembershipRequests {
         self.shared.changed.notify_one();
     }
 
-    fn begin(&self) -> (u64, Refused) {
+    fn begin(&self) -> (u64, RejectionReceiver) {
         let token = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let (sender, refused) = oneshot::channel();
         let mut waiting = self.waiting();

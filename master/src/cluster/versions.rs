@@ -13,10 +13,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Passes the release and registry format version that each master announces to the leader's core, again after every
 /// change. Runs until this master loses the leadership.
 pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
-    let mut hearing = masters.hearing();
+    let mut hearing = masters.watch_announcements();
     loop {
         hearing.mark_unchanged();
-        match handle.execute(OperatorCommand::RecordMasterVersions(masters.said())).await {
+        match handle
+            .execute(OperatorCommand::RecordMasterVersions(masters.announced_records()))
+            .await
+        {
             Ok(Ok(_)) => {
                 if hearing.changed().await.is_err() {
                     return;

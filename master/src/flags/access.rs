@@ -102,19 +102,20 @@ pub(crate) struct Access {
 impl AccessFlags {
     /// Returns whether every request that changes state requires authentication.
     pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
-        let Closed { readonly: _, readwrite, frameworks, agents, masters } = Closed::of(self);
-        let can_know = self.can_know() || own.tls_ca.is_some();
-        can_know && readwrite && frameworks && agents && masters
+        let RequiredAuthentication { readonly: _, readwrite, frameworks, agents, masters } =
+            RequiredAuthentication::of(self);
+        let can_authenticate = self.can_authenticate() || own.tls_ca.is_some();
+        can_authenticate && readwrite && frameworks && agents && masters
     }
 
     /// Returns whether authentication is required by default. It is not required during a migration to TLS if
     /// certificates are the only credentials, because some callers have no certificate yet.
-    fn asks_for_proof(&self) -> bool {
-        self.can_know() || !self.allow_plaintext
+    fn requires_authentication(&self) -> bool {
+        self.can_authenticate() || !self.allow_plaintext
     }
 
     /// Returns whether callers can authenticate with a credential or a token.
-    pub(crate) fn can_know(&self) -> bool {
+    pub(crate) fn can_authenticate(&self) -> bool {
         self.credentials.is_some() || self.jwt_keys.is_some()
     }
 
@@ -138,7 +139,7 @@ impl AccessFlags {
             acceptor = Some(encrypting.allowing(Plaintext::Everybody));
             identity = identity.allowing_plaintext();
         }
-        if !self.can_know() && acceptor.is_none() {
+        if !self.can_authenticate() && acceptor.is_none() {
             return match self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
                 true => Err(AccessError::NobodyKnown),
                 false => Ok(Access { identity, ..Access::default() }),
@@ -149,7 +150,7 @@ impl AccessFlags {
             return Err(AccessError::NoPeerCredential);
         }
         let known = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
-        let closed = Closed::of(self);
+        let closed = RequiredAuthentication::of(self);
         // With `--allow-plaintext`, other masters may not have certificates yet.
         let requires_tls = acceptor.is_some() && !self.allow_plaintext;
         let authenticator = Authenticator::new(known, principal, move |path| closed.realm(path))
@@ -180,7 +181,7 @@ impl AccessFlags {
 /// Records for each authentication realm whether callers must authenticate. The realms are those of Mesos, plus realms
 /// for agents and masters.
 #[derive(Debug, Clone, Copy)]
-struct Closed {
+struct RequiredAuthentication {
     readonly: bool,
     readwrite: bool,
     frameworks: bool,
@@ -188,9 +189,9 @@ struct Closed {
     masters: bool,
 }
 
-impl Closed {
+impl RequiredAuthentication {
     fn of(flags: &AccessFlags) -> Self {
-        let default = flags.asks_for_proof();
+        let default = flags.requires_authentication();
         Self {
             readonly: flags.authenticate_http_readonly.unwrap_or(default),
             readwrite: flags.authenticate_http_readwrite.unwrap_or(default),
@@ -244,7 +245,7 @@ mod tests {
 
     #[test]
     fn every_path_has_its_realm() {
-        let closed = Closed::of(&AccessFlags::default());
+        let closed = RequiredAuthentication::of(&AccessFlags::default());
         let readonly = Realm::Closed("mesos-master-readonly");
         let readwrite = Realm::Closed("mesos-master-readwrite");
         let scheduler = Realm::Closed("mesos-master-scheduler");
@@ -272,7 +273,7 @@ mod tests {
         ] {
             assert_eq!(closed.realm(path), realm, "{path}");
         }
-        let open = Closed::of(&flags(&["--authenticate_frameworks=false"]));
+        let open = RequiredAuthentication::of(&flags(&["--authenticate_frameworks=false"]));
         assert_eq!(open.realm("/api/v1/scheduler"), Realm::Open);
         assert_eq!(open.realm("/api/v1"), readwrite);
     }

@@ -63,15 +63,15 @@ pub(crate) enum Message {
 /// The leader loop has ended, because the process is stopping or lost the leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this master is no longer the leader; try again")]
-pub struct Gone;
+pub struct LeaderGone;
 
 /// A queued request whose response can be awaited.
 #[derive(Debug)]
 pub(crate) struct PendingRequest(oneshot::Receiver<Result<Answer, Refusal>>);
 
 impl PendingRequest {
-    pub(crate) async fn answer(self) -> Result<Result<Answer, Refusal>, Gone> {
-        self.0.await.map_err(|_| Gone)
+    pub(crate) async fn answer(self) -> Result<Result<Answer, Refusal>, LeaderGone> {
+        self.0.await.map_err(|_| LeaderGone)
     }
 }
 
@@ -150,13 +150,13 @@ impl Handle {
         &self,
         call: Call,
         principal: Option<String>,
-    ) -> Result<Subscription, Gone> {
+    ) -> Result<Subscription, LeaderGone> {
         let stream = StreamId(self.id());
         let (events, receiver) = queue(STREAM_QUEUE);
         let opened_by = principal.clone();
         let first = Input::Subscribe { stream, call: Box::new(call), principal };
         let message = Message::Stream { stream, events, first, charge: self.charge.clone() };
-        self.calls.send(message).await.map_err(|_| Gone)?;
+        self.calls.send(message).await.map_err(|_| LeaderGone)?;
         let name = self.names.add(stream, opened_by);
         let handle = Self { charge: None, ..self.clone() };
         Ok(Subscription { stream, name, events: receiver, handle })
@@ -169,7 +169,7 @@ impl Handle {
         principal: Option<&str>,
         call: Call,
         task_infos: Vec<Bytes>,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         // An unknown `Mesos-Stream-Id` is not an error here. It maps to an id that matches no stream, and the core then
         // rejects the call for its wrong stream id.
         let stream = match name.map(|name| self.names.find(name, principal)).transpose() {
@@ -185,7 +185,7 @@ impl Handle {
         stream: Option<StreamId>,
         call: Call,
         task_infos: Vec<Bytes>,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.begin_call(stream, call, task_infos).await?.answer().await
     }
 
@@ -195,7 +195,7 @@ impl Handle {
         stream: Option<StreamId>,
         call: Call,
         task_infos: Vec<Bytes>,
-    ) -> Result<PendingRequest, Gone> {
+    ) -> Result<PendingRequest, LeaderGone> {
         self.begin(|request| Input::Call { request, stream, call: Box::new(call), task_infos })
             .await
     }
@@ -207,7 +207,7 @@ impl Handle {
         framework: Option<FrameworkId>,
         task: TaskId,
         policy: Option<v1::KillPolicy>,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         let kill = |request| Input::KillTask { request, principal, framework, task, policy };
         self.request(kill).await
     }
@@ -217,7 +217,7 @@ impl Handle {
         &self,
         principal: Option<String>,
         framework: FrameworkId,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.request(|request| Input::Teardown { request, principal, framework }).await
     }
 
@@ -225,7 +225,7 @@ impl Handle {
     pub(crate) async fn mark_agent_gone(
         &self,
         agent: AgentId,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.request(|request| Input::MarkAgentGone { request, agent }).await
     }
 
@@ -235,7 +235,7 @@ impl Handle {
         agent: AgentId,
         operation: v1::offer::Operation,
         principal: Option<String>,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         let operation = Box::new(operation);
         self.request(|request| Input::Operate { request, agent, operation, principal }).await
     }
@@ -244,21 +244,24 @@ impl Handle {
     pub(crate) async fn execute(
         &self,
         command: OperatorCommand,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.request(|request| Input::Command { request, command: Box::new(command) }).await
     }
 
     /// Explains the offer decisions for a framework, role or agent.
-    pub(crate) async fn explain(&self, subject: Subject) -> Result<Result<Answer, Refusal>, Gone> {
+    pub(crate) async fn explain(
+        &self,
+        subject: Subject,
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.request(|request| Input::Explain { request, subject }).await
     }
 
     /// Makes a read linearizable: waits until all changes that the read may have seen are committed, and until a quorum
     /// has confirmed that this master still leads. Call this after reading the state and before responding.
-    pub(crate) async fn confirm(&self) -> Result<(), Gone> {
+    pub(crate) async fn confirm(&self) -> Result<(), LeaderGone> {
         let (answer, confirmed) = oneshot::channel();
-        self.calls.send(Message::Confirm(answer)).await.map_err(|_| Gone)?;
-        confirmed.await.map_err(|_| Gone)
+        self.calls.send(Message::Confirm(answer)).await.map_err(|_| LeaderGone)?;
+        confirmed.await.map_err(|_| LeaderGone)
     }
 
     /// Waits until the leader loop has ended.
@@ -269,25 +272,28 @@ impl Handle {
     async fn request(
         &self,
         input: impl FnOnce(RequestId) -> Input,
-    ) -> Result<Result<Answer, Refusal>, Gone> {
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
         self.begin(input).await?.answer().await
     }
 
-    async fn begin(&self, input: impl FnOnce(RequestId) -> Input) -> Result<PendingRequest, Gone> {
+    async fn begin(
+        &self,
+        input: impl FnOnce(RequestId) -> Input,
+    ) -> Result<PendingRequest, LeaderGone> {
         let request = RequestId(self.id());
         let (answer, receiver) = oneshot::channel();
         let charge = self.charge.clone();
         let message = Message::Request { request, answer, input: input(request), charge };
-        self.calls.send(message).await.map_err(|_| Gone)?;
+        self.calls.send(message).await.map_err(|_| LeaderGone)?;
         Ok(PendingRequest(receiver))
     }
 
     /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
     /// arrive on the link's receiver until it closes.
-    pub(crate) async fn link(&self, principal: Option<&str>) -> Result<Link, Gone> {
+    pub(crate) async fn link(&self, principal: Option<&str>) -> Result<Link, LeaderGone> {
         let link = LinkId(self.id());
         let (messages, receiver) = queue(LINK_QUEUE);
-        self.agents.send(Message::Link { link, messages }).await.map_err(|_| Gone)?;
+        self.agents.send(Message::Link { link, messages }).await.map_err(|_| LeaderGone)?;
         let principal = principal.map(Arc::from);
         let sender = LinkSender { link, principal, handle: self.clone() };
         Ok(Link { messages: receiver, sender })
@@ -340,9 +346,12 @@ pub(crate) struct LinkSender {
 
 impl LinkSender {
     /// Waits until a message that takes `bytes` of memory may be decoded and queued.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Gone> {
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, LeaderGone> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(AGENT_INPUT_BYTES_MAX);
-        Arc::clone(&self.handle.agent_memory).acquire_many_owned(bytes).await.map_err(|_| Gone)
+        Arc::clone(&self.handle.agent_memory)
+            .acquire_many_owned(bytes)
+            .await
+            .map_err(|_| LeaderGone)
     }
 
     /// Queues a message. `memory` is the result of [`reserve`](Self::reserve).
@@ -350,10 +359,10 @@ impl LinkSender {
         &self,
         message: AgentToMaster,
         memory: OwnedSemaphorePermit,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), LeaderGone> {
         let principal = self.principal.clone();
         let input = Input::AgentMessage { link: self.link, principal, message: Box::new(message) };
-        self.handle.agents.send(Message::Agent { input, memory }).await.map_err(|_| Gone)
+        self.handle.agents.send(Message::Agent { input, memory }).await.map_err(|_| LeaderGone)
     }
 }
 

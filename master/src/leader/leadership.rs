@@ -22,7 +22,7 @@ use crate::leader::Leader;
 use crate::leader::handle::Handle;
 use crate::master::MasterError;
 use crate::metrics::{self, Meters};
-use crate::registry::replica::{Notice, Replica, ReplicatedLog};
+use crate::registry::replica::{LogNotification, Replica, ReplicatedLog};
 use crate::registry::standby::Standby;
 use crate::server::Role;
 use crate::view::MasterFacts;
@@ -56,7 +56,7 @@ pub(crate) struct SharedState {
 /// The loop, API and background tasks of one term. [`Leadership::run`] starts serving.
 pub(crate) struct Leadership {
     leader: Leader<ReplicatedLog>,
-    notices: mpsc::Receiver<Notice>,
+    notifications: mpsc::Receiver<LogNotification>,
     applying: JoinHandle<Result<Replica, crate::registry::replica::ReplicaError>>,
     helpers: Vec<AbortOnDrop>,
     api: axum::Router,
@@ -121,11 +121,11 @@ impl Leadership {
             AbortOnDrop(tokio::spawn(versions::pass_on(masters.clone(), introducing))),
             AbortOnDrop(tokio::spawn(membership::keep(masters, membership))),
         ];
-        let (log, notices, applying) = replica.lead();
+        let (log, notifications, applying) = replica.lead();
         let leader = Leader::begin(core, *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
             .with_acls(shared.lists.clone());
-        Ok(Self { leader, notices, applying, helpers, api })
+        Ok(Self { leader, notifications, applying, helpers, api })
     }
 
     /// Serves until the leadership is lost or `stop` is set, then returns the replica.
@@ -135,9 +135,9 @@ impl Leadership {
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
     ) -> Result<Replica, MasterError> {
-        let Self { leader, notices, applying, helpers, api } = self;
+        let Self { leader, notifications, applying, helpers, api } = self;
         // Run the loop in its own task, because the calling task may poll many other futures.
-        let leading = tokio::spawn(leader.run(notices, heartbeat, stop.clone()));
+        let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api));
         let led = leading.await;
         // From here on, new requests are told that no leader is known. Open streams were already closed when the loop

@@ -42,7 +42,7 @@ pub(crate) struct TooLarge {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedCommand {
     command: Command,
     bytes: usize,
     /// The position (sequence number) of the last command that is completely in the log once this command is appended.
@@ -53,7 +53,7 @@ struct Waiting {
 /// Commands that wait to become entries, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCommand>,
     bytes: usize,
 }
 
@@ -103,7 +103,7 @@ impl Entries {
 
     fn add(&mut self, command: Command, bytes: usize, completes: Position) {
         self.bytes += bytes;
-        self.waiting.push_back(Waiting { command, bytes, completes });
+        self.waiting.push_back(QueuedCommand { command, bytes, completes });
     }
 
     /// Builds the next log entry from the oldest waiting commands. Returns the entry, the position up to which all

@@ -31,12 +31,12 @@ pub(crate) struct Receiver<M> {
 
 #[derive(Debug)]
 struct Shared<M> {
-    waiting: Mutex<Waiting<M>>,
+    waiting: Mutex<QueueState<M>>,
     changed: Notify,
 }
 
 #[derive(Debug)]
-struct Waiting<M> {
+struct QueueState<M> {
     /// The messages with their sizes in bytes. A message struct takes kilobytes, so it is boxed to keep the slots of
     /// the `VecDeque` small. Otherwise the unused slots of tens of thousands of queues would waste memory.
     messages: VecDeque<(usize, Box<M>)>,
@@ -47,7 +47,7 @@ struct Waiting<M> {
 
 /// Number and total size of the queued messages. Also the error that `send` returns if the queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Full {
+pub(crate) struct QueueUsage {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
 }
@@ -61,7 +61,7 @@ impl QueueLimits {
 }
 
 pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
-    let waiting = Waiting { messages: VecDeque::new(), bytes: 0, closed: false };
+    let waiting = QueueState { messages: VecDeque::new(), bytes: 0, closed: false };
     let shared = Arc::new(Shared { waiting: Mutex::new(waiting), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), limits }, Receiver { shared })
 }
@@ -69,14 +69,14 @@ pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
 impl<M> Sender<M> {
     /// Queues a message of size `bytes`. If the peer has disconnected, discards the message and returns `Ok`: the
     /// leader loop learns of the disconnect through a separate input.
-    pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), Full> {
+    pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), QueueUsage> {
         let mut waiting = self.shared.lock();
         if waiting.closed {
             return Ok(());
         }
         let too_large = waiting.bytes + bytes > self.limits.bytes && !waiting.messages.is_empty();
         if waiting.messages.len() >= self.limits.messages || too_large {
-            return Err(Full { messages: waiting.messages.len(), bytes: waiting.bytes });
+            return Err(QueueUsage { messages: waiting.messages.len(), bytes: waiting.bytes });
         }
         waiting.bytes += bytes;
         waiting.messages.push_back((bytes, message));
@@ -92,9 +92,9 @@ impl<M> Sender<M> {
     }
 
     /// Returns the current backlog.
-    pub(crate) fn waiting(&self) -> Full {
+    pub(crate) fn waiting(&self) -> QueueUsage {
         let waiting = self.shared.lock();
-        Full { messages: waiting.messages.len(), bytes: waiting.bytes }
+        QueueUsage { messages: waiting.messages.len(), bytes: waiting.bytes }
     }
 
     /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are discarded because a
@@ -151,7 +151,7 @@ impl<M> Drop for Receiver<M> {
 }
 
 impl<M> Shared<M> {
-    fn lock(&self) -> MutexGuard<'_, Waiting<M>> {
+    fn lock(&self) -> MutexGuard<'_, QueueState<M>> {
         // Ignore lock poisoning: a panic under the lock cannot leave the queue inconsistent.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -186,11 +186,11 @@ mod tests {
         let (sender, mut receiver) = queue(QueueLimits { messages: 2, bytes: BYTES });
         sender.send(Box::new("a"), 1).expect("room");
         sender.send(Box::new("b"), 1).expect("room");
-        assert_eq!(sender.send(Box::new("c"), 1), Err(Full { messages: 2, bytes: 2 }));
+        assert_eq!(sender.send(Box::new("c"), 1), Err(QueueUsage { messages: 2, bytes: 2 }));
         let mut next = async || receiver.recv().await.map(|message| *message);
         assert_eq!((next().await, next().await), (Some("a"), Some("b")));
         sender.send(Box::new("larger than all"), BYTES + 1).expect("nothing else waits");
-        let full = Full { messages: 1, bytes: BYTES + 1 };
+        let full = QueueUsage { messages: 1, bytes: BYTES + 1 };
         assert_eq!(sender.send(Box::new("d"), 1), Err(full));
         sender.end_with(Some(Box::new("too slow")));
         assert_eq!(receiver.recv().await.as_deref(), Some(&"too slow"));

@@ -8,7 +8,7 @@ use mezzo_types::{essential_status, status_bytes};
 use prost::Message as _;
 
 use super::{Leader, Log};
-use crate::leader::queue::Full;
+use crate::leader::queue::QueueUsage;
 
 /// Memory limit for the queued events of all frameworks. Beyond it, the framework with the largest backlog is
 /// disconnected.
@@ -88,12 +88,12 @@ impl<L: Log> Leader<L> {
         self.unmeasured_bytes += bytes;
         if self.unmeasured_bytes >= MEASURED_EVERY {
             self.unmeasured_bytes = 0;
-            self.disconnect_greediest();
+            self.disconnect_largest_backlogs();
         }
     }
 
     /// Disconnects the frameworks with the largest backlogs until the total is within the limit.
-    fn disconnect_greediest(&mut self) {
+    fn disconnect_largest_backlogs(&mut self) {
         let waiting = self.streams.iter().map(|(stream, events)| (events.waiting(), *stream));
         let mut waiting = Vec::from_iter(waiting);
         waiting.sort_unstable_by_key(|(waiting, _)| waiting.bytes);
@@ -106,8 +106,8 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    fn end_slow_stream(&mut self, stream: StreamId, waiting: Full) {
-        let Full { messages, bytes } = waiting;
+    fn end_slow_stream(&mut self, stream: StreamId, waiting: QueueUsage) {
+        let QueueUsage { messages, bytes } = waiting;
         tracing::warn!(
             stream = stream.0,
             waiting = messages,

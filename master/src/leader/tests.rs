@@ -10,14 +10,14 @@ use mezzo_proto::v1::{self, MasterInfo};
 mod every_field;
 
 use super::*;
-use crate::access::callers::anybody;
+use crate::access::callers::unrestricted;
 use crate::flags::Flags;
 use crate::leader::handle::Handle;
 use crate::registry::standby::Standby;
 
-struct Silent;
+struct SilentLog;
 
-impl Log for Silent {
+impl Log for SilentLog {
     fn append(&self, _: Vec<u8>) -> anyhow::Result<()> {
         Ok(())
     }
@@ -32,14 +32,14 @@ impl Log for Silent {
 }
 
 /// Returns a leader that starts from `registry`, and the view (the read-only copy of the state) that it updates.
-fn leader(registry: &Registry) -> (Leader<Silent>, View) {
+fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let clock = Clock::start();
     let standby = Standby::new(&Flags::of(&[]), clock, registry);
     let (core, view, metrics) = standby.lead(1, MasterInfo::default());
     let (statistics, _) = watch::channel(core.statistics());
     let (_handle, inbox) = Handle::new();
     let (seen, meters) = (view.clone(), Meters::new(&metrics));
-    let leader = Leader::begin(core, clock, Silent, view, statistics, inbox, meters);
+    let leader = Leader::begin(core, clock, SilentLog, view, statistics, inbox, meters);
     (leader.expect("begins"), seen)
 }
 
@@ -47,7 +47,7 @@ fn leader(registry: &Registry) -> (Leader<Silent>, View) {
 fn recovered_settings_are_visible_immediately() {
     let weights = BTreeMap::from([("eng".to_owned(), 2.5)]);
     let (_leader, seen) = leader(&Registry { weights, ..Registry::default() });
-    assert_eq!(seen.settings().weights(&anybody()).len(), 1);
+    assert_eq!(seen.settings().weights(&unrestricted()).len(), 1);
 }
 
 /// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of the master's memory.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::clock::Clock;
-use crate::offline::stored::Stored;
+use crate::offline::store_contents::StoreContents;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, cluster_id};
 
 /// File format version. Increase it if an older release could not read the file or its records.
@@ -86,11 +86,11 @@ pub struct Backup {
 /// # Errors
 /// See [`BackupError`]. Partial output must be discarded.
 pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, BackupError> {
-    let stored = Stored::read(work_dir).map_err(BackupError::Stored)?;
+    let stored = StoreContents::read(work_dir).map_err(BackupError::Stored)?;
     if let Some(fault) = stored.faults().into_iter().next() {
         return Err(BackupError::Unsound { fault });
     }
-    let Stored { registry, applied, log, records, .. } = &stored;
+    let StoreContents { registry, applied, log, records, .. } = &stored;
     let header = header(registry.counters.cluster_id.clone(), *applied, log.term)?;
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {

@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
     use crate::offline::backup::{back_up, back_up_running};
-    use crate::offline::stored::Stored;
+    use crate::offline::store_contents::StoreContents;
     use crate::registry::store::RegistryStore;
 
     /// Path of a test fixture: a backup in format 1, stored as hexadecimal text. Never change that file, because it
@@ -178,8 +178,8 @@ mod tests {
         let header = back_up(&old, &mut bytes).expect("backs up");
         fs::write(&file, &bytes).expect("writes");
         assert_eq!(restore(&file, &new).expect("restores"), header);
-        assert_eq!(Stored::read(&new).expect("reads").faults(), Vec::<String>::new());
-        let stored = Stored::read(&new).expect("reads").summary();
+        assert_eq!(StoreContents::read(&new).expect("reads").faults(), Vec::<String>::new());
+        let stored = StoreContents::read(&new).expect("reads").summary();
         assert!(stored.term > header.term + 1000 && stored.node_id > 10, "{stored:?}");
 
         let refused = restore(&file, &new).expect_err("not twice").to_string();

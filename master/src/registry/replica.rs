@@ -25,7 +25,7 @@ use crate::registry::store::{APPLIED_KEY, META, REGISTRY, RegistryError, Registr
 use crate::server::Role;
 
 /// Capacity of the channel that tells the leader loop about committed entries and confirmed reads.
-const NOTICES: usize = 4096;
+const NOTIFICATION_QUEUE: usize = 4096;
 /// The token that identifies a new leader's first proposal, which records the cluster id and the leader's address. The
 /// leader loop's tokens start at 1, so they do not collide with this token.
 const INTRODUCTION: u64 = 0;
@@ -35,7 +35,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Notification from the log to the leader loop, delivered in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Notice {
+pub(crate) enum LogNotification {
     /// The oldest uncommitted entry that the leader loop had appended is now committed.
     Committed,
     /// A quorum confirmed the leadership for the read with this token.
@@ -290,26 +290,34 @@ impl Replica {
     /// is committed. The returned receiver closes when the leadership is lost.
     pub(crate) fn lead(
         self,
-    ) -> (ReplicatedLog, mpsc::Receiver<Notice>, tokio::task::JoinHandle<Result<Self, ReplicaError>>)
-    {
-        let (sender, notices) = mpsc::channel(NOTICES);
+    ) -> (
+        ReplicatedLog,
+        mpsc::Receiver<LogNotification>,
+        tokio::task::JoinHandle<Result<Self, ReplicaError>>,
+    ) {
+        let (sender, notifications) = mpsc::channel(NOTIFICATION_QUEUE);
         let log = ReplicatedLog {
             node_id: self.node_id,
             log: self.log.clone(),
             store: self.store.store().clone(),
             next_token: AtomicU64::new(INTRODUCTION + 1),
         };
-        (log, notices, tokio::spawn(self.apply_and_tell(sender)))
+        (log, notifications, tokio::spawn(self.apply_and_notify(sender)))
     }
 
-    async fn apply_and_tell(mut self, notices: mpsc::Sender<Notice>) -> Result<Self, ReplicaError> {
+    async fn apply_and_notify(
+        mut self,
+        notifications: mpsc::Sender<LogNotification>,
+    ) -> Result<Self, ReplicaError> {
         loop {
-            let notice = match self.events.recv().await {
+            let notification = match self.events.recv().await {
                 Some(LogEvent::Committed { index, payload, token, .. }) => {
                     self.apply(index, &payload)?;
-                    token.map(|_| Notice::Committed)
+                    token.map(|_| LogNotification::Committed)
                 }
-                Some(LogEvent::ReadIndex { token, .. }) => Some(Notice::Confirmed { token }),
+                Some(LogEvent::ReadIndex { token, .. }) => {
+                    Some(LogNotification::Confirmed { token })
+                }
                 Some(LogEvent::Members { voters, learners, .. }) => {
                     self.masters.keep_members(&voters, &learners);
                     self.membership.members_changed();
@@ -349,8 +357,8 @@ impl Replica {
                 ) => None,
                 None => return Err(ReplicaError::Ended),
             };
-            if let Some(notice) = notice
-                && notices.send(notice).await.is_err()
+            if let Some(notification) = notification
+                && notifications.send(notification).await.is_err()
             {
                 // The leader loop has ended, because the master is shutting down or giving up the leadership.
                 return Ok(self);

@@ -9,7 +9,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 
 use super::framework::FrameworkEntry;
 use super::pages::{Entry, Form};
-use super::parts::{Answer, Parts};
+use super::parts::{ChunkedBody, Parts};
 use super::snapshot::Snapshot;
 use super::task::TaskEntry;
 use mezzo_legacy_json as legacy;
@@ -38,7 +38,7 @@ pub(crate) struct TasksQuery {
 
 impl Snapshot {
     /// Builds the response of `/state`.
-    pub(crate) fn state(&self, master: &MasterFacts) -> Answer {
+    pub(crate) fn state(&self, master: &MasterFacts) -> ChunkedBody {
         self.asked.note(Form::Legacy);
         let mut parts = Parts::default();
         let active = self.agents.registered.iter().filter(|agent| agent.facts.active()).count();
@@ -56,7 +56,7 @@ impl Snapshot {
     }
 
     /// Builds the response of `/frameworks`.
-    pub(crate) fn frameworks(&self, only: Option<&str>) -> Answer {
+    pub(crate) fn frameworks(&self, only: Option<&str>) -> ChunkedBody {
         self.asked.note(Form::Legacy);
         let mut parts = Parts::default();
         parts.literal("{");
@@ -74,7 +74,7 @@ impl Snapshot {
     }
 
     /// Builds the response of `/slaves`.
-    pub(crate) fn slaves(&self, only: Option<&str>) -> Answer {
+    pub(crate) fn slaves(&self, only: Option<&str>) -> ChunkedBody {
         self.asked.note(Form::Full);
         let mut parts = Parts::default();
         parts.literal("{");
@@ -96,7 +96,7 @@ impl Snapshot {
     }
 
     /// Builds the response of `/state-summary`.
-    pub(crate) fn summary(&self, master: &MasterFacts) -> Answer {
+    pub(crate) fn summary(&self, master: &MasterFacts) -> ChunkedBody {
         self.asked.note(Form::Summary);
         let mut parts = Parts::default();
         let mut head = Object::begin(parts.tail());
@@ -128,8 +128,8 @@ impl Snapshot {
     }
 
     /// Builds the response of `/tasks`: a range of the tasks, sorted by start time.
-    pub(crate) fn tasks(&self, query: &TasksQuery) -> Answer {
-        let mut tasks: Vec<Dated<'_>> = Vec::new();
+    pub(crate) fn tasks(&self, query: &TasksQuery) -> ChunkedBody {
+        let mut tasks: Vec<SortableTask<'_>> = Vec::new();
         for framework in self.all_frameworks() {
             if query.framework_id.as_ref().is_some_and(|id| id != framework.id()) {
                 continue;
@@ -140,11 +140,11 @@ impl Snapshot {
                 };
                 for task in pages.iter().filter(wanted) {
                     // As in Mesos, tasks without a status count as the oldest.
-                    tasks.push(Dated { began: task.began(), place: tasks.len(), task });
+                    tasks.push(SortableTask { began: task.began(), place: tasks.len(), task });
                 }
             }
         }
-        let order = |a: &Dated<'_>, b: &Dated<'_>| {
+        let order = |a: &SortableTask<'_>, b: &SortableTask<'_>| {
             let by_time = a.began.total_cmp(&b.began);
             let by_time = if query.ascending { by_time } else { by_time.reverse() };
             by_time.then(a.place.cmp(&b.place))
@@ -166,7 +166,7 @@ impl Snapshot {
     }
 
     /// Builds the response of `/roles`.
-    pub(crate) fn roles(&self) -> Answer {
+    pub(crate) fn roles(&self) -> ChunkedBody {
         let mut out = Vec::new();
         let mut answer = Object::begin(&mut out);
         answer.list("roles", self.known_roles(), |out, (name, of)| {
@@ -194,7 +194,7 @@ impl Snapshot {
 }
 
 /// A task with its sort keys: the start time, and the original index to keep the sort stable.
-struct Dated<'a> {
+struct SortableTask<'a> {
     began: f64,
     place: usize,
     task: &'a TaskEntry,

@@ -11,9 +11,9 @@ pub(super) const IDLE: Duration = Duration::from_secs(60);
 
 /// For each output format ([`Form`]), the time at which a response in that format was last requested.
 #[derive(Debug, Default)]
-pub(super) struct Asked(Mutex<[Option<Instant>; FORMS]>);
+pub(super) struct LastRequests(Mutex<[Option<Instant>; FORMS]>);
 
-impl Asked {
+impl LastRequests {
     pub(super) fn note(&self, form: Form) {
         let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         asked[form as usize] = Some(Instant::now());
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn reports_idle_form_once() {
-        let asked = Asked::default();
+        let asked = LastRequests::default();
         assert_eq!(asked.take_idle(Duration::ZERO), []);
         asked.note(Form::Json);
         assert_eq!(asked.take_idle(IDLE), []);

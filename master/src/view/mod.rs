@@ -44,14 +44,14 @@ use mezzo_master_core::ViewChange;
 pub(crate) use endpoints::{MasterFacts, TasksQuery};
 pub(crate) use event::heartbeat;
 pub(crate) use framework::FrameworkFigures;
-pub(crate) use parts::Answer;
+pub(crate) use parts::ChunkedBody;
 pub(crate) use role::RoleFigures;
 pub(crate) use snapshot::{Read, Snapshot};
 pub(crate) use state::HistoryLimits;
 pub(crate) use totals::Totals;
 pub(crate) use watch::{CloseReason, Watch};
 
-use idle::Asked;
+use idle::LastRequests;
 use role::RoleUse;
 use state::State;
 use watch::Broadcaster;
@@ -66,7 +66,7 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 1000;
 pub(crate) struct View {
     state: Arc<Mutex<State>>,
     hub: Arc<Broadcaster>,
-    asked: Arc<Asked>,
+    asked: Arc<LastRequests>,
     settings: OperatorSettings,
 }
 

@@ -19,7 +19,7 @@ pub(super) struct Parts {
 
 /// A complete response body.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Answer {
+pub(crate) struct ChunkedBody {
     pub(crate) parts: Vec<Bytes>,
     pub(crate) bytes: usize,
 }
@@ -46,9 +46,9 @@ impl Parts {
         }
     }
 
-    pub(super) fn finish(mut self) -> Answer {
+    pub(super) fn finish(mut self) -> ChunkedBody {
         self.flush();
-        Answer { parts: self.parts, bytes: self.bytes }
+        ChunkedBody { parts: self.parts, bytes: self.bytes }
     }
 
     // The following methods append protobuf-encoded data to the response.
@@ -66,7 +66,7 @@ impl Parts {
     }
 
     /// Appends a message as the field `number`.
-    pub(super) fn nested(&mut self, number: u32, message: Answer) {
+    pub(super) fn nested(&mut self, number: u32, message: ChunkedBody) {
         put_head(&mut self.tail, number, message.bytes);
         for part in message.parts {
             self.put(part);
@@ -108,7 +108,7 @@ impl Parts {
     }
 }
 
-impl Answer {
+impl ChunkedBody {
     /// Joins the chunks into one buffer.
     pub(crate) fn concat(mut self) -> Bytes {
         match self.parts.len() {
@@ -119,9 +119,9 @@ impl Answer {
     }
 }
 
-impl From<Vec<u8>> for Answer {
+impl From<Vec<u8>> for ChunkedBody {
     fn from(bytes: Vec<u8>) -> Self {
         let bytes = Bytes::from(bytes);
-        Answer { bytes: bytes.len(), parts: vec![bytes] }
+        ChunkedBody { bytes: bytes.len(), parts: vec![bytes] }
     }
 }

@@ -10,9 +10,9 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use prost::Message;
 
 use super::framework::FrameworkEntry;
-use super::idle::Asked;
+use super::idle::LastRequests;
 use super::pages::{Form, Pages};
-use super::parts::{Answer, Parts};
+use super::parts::{ChunkedBody, Parts};
 use super::role::Roles;
 use super::state::{Agents, State};
 use super::task::TaskEntry;
@@ -36,7 +36,7 @@ pub(crate) struct Snapshot {
     pub(super) viewer: Option<Viewer>,
     /// Sequence number of the last operator API event whose change the snapshot includes.
     pub(super) last_event: u64,
-    pub(super) asked: Arc<Asked>,
+    pub(super) asked: Arc<LastRequests>,
 }
 
 /// Part of the state that a call reads.
@@ -81,7 +81,7 @@ impl Read {
 impl Snapshot {
     /// Takes a snapshot. Copies the roles only if `roles` is set, because there may be many and few calls need
     /// them.
-    pub(super) fn of(state: &State, roles: bool, asked: &Arc<Asked>) -> Snapshot {
+    pub(super) fn of(state: &State, roles: bool, asked: &Arc<LastRequests>) -> Snapshot {
         Snapshot {
             frameworks: state.frameworks.clone(),
             completed: state.completed.iter().cloned().collect(),
@@ -109,7 +109,7 @@ impl Snapshot {
     }
 
     /// Builds the complete `Response` to a read call.
-    pub(crate) fn response(&self, read: Read, encoding: Encoding) -> Answer {
+    pub(crate) fn response(&self, read: Read, encoding: Encoding) -> ChunkedBody {
         let (number, name) = read.field();
         let mut parts = Parts::default();
         match encoding {
@@ -131,21 +131,21 @@ impl Snapshot {
 
     /// Builds the response to a read as one or more protobuf `Response` messages. A long list, such as the tasks, is
     /// split over several messages of about `PIECE_BYTES` each.
-    pub(crate) fn pieces(&self, read: Read) -> Vec<Answer> {
+    pub(crate) fn pieces(&self, read: Read) -> Vec<ChunkedBody> {
         if matches!(read, Read::State | Read::Roles) {
             // Send GET_STATE and GET_ROLES as a single message. Only a response that is a flat list of already encoded
             // entries can be split.
             return vec![self.response(read, Encoding::Protobuf)];
         }
         let (number, _) = read.field();
-        let piece = |content: Answer| {
+        let piece = |content: ChunkedBody| {
             let mut parts = Parts::default();
             parts.number(1, read.kind() as i32);
             parts.nested(number, content);
             parts.finish()
         };
         let mut pieces = Vec::new();
-        let mut content = Answer::default();
+        let mut content = ChunkedBody::default();
         // Each buffer in `parts` consists of whole protobuf fields, so the list can be split after any of them.
         for part in self.protobuf(read).parts {
             content.bytes += part.len();
@@ -161,7 +161,7 @@ impl Snapshot {
     }
 
     /// Encodes the result of `read`, such as `GetTasks`, without the enclosing `Response`.
-    pub(super) fn protobuf(&self, read: Read) -> Answer {
+    pub(super) fn protobuf(&self, read: Read) -> ChunkedBody {
         self.asked.note(Form::Protobuf);
         let mut parts = Parts::default();
         match read {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use super::View;
 use super::event::{EventCell, heartbeat};
 use super::idle::IDLE;
-use super::parts::{Answer, Parts};
+use super::parts::{ChunkedBody, Parts};
 use super::scan::{put_head, put_varint};
 use super::snapshot::{Read, Snapshot};
 use super::visibility::Viewer;
@@ -69,7 +69,7 @@ pub(crate) enum CloseReason {
 /// The shared event buffer and its subscribers.
 #[derive(Debug)]
 pub(super) struct Broadcaster {
-    kept: Mutex<Kept>,
+    kept: Mutex<RetainedBatches>,
     /// Sequence number of the last published event.
     newest: watch::Sender<u64>,
     pub(super) noted: Notify,
@@ -88,7 +88,7 @@ struct Listener {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct RetainedBatches {
     batches: VecDeque<Arc<Batch>>,
     bytes: usize,
 }
@@ -139,7 +139,7 @@ impl Broadcaster {
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, RetainedBatches> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -240,7 +240,7 @@ impl View {
         // need these events.
         let listeners = self.hub.listeners();
         if listeners.is_empty() {
-            *self.hub.kept() = Kept::default();
+            *self.hub.kept() = RetainedBatches::default();
         }
     }
 
@@ -335,8 +335,8 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Returns the initial SUBSCRIBED record. Encoding is slow, so call this on a blocking thread.
-    pub(crate) fn subscribed(&mut self) -> Answer {
-        let Some(snapshot) = self.snapshot.take() else { return Answer::default() };
+    pub(crate) fn subscribed(&mut self) -> ChunkedBody {
+        let Some(snapshot) = self.snapshot.take() else { return ChunkedBody::default() };
         let record = subscribed(&snapshot, self.encoding);
         let mut parts = Parts::default();
         parts.literal(&format!("{}\n", record.bytes));
@@ -345,7 +345,7 @@ impl Watch {
         }
         let answer = parts.finish();
         match answer.bytes <= ONE_PIECE {
-            true => Answer { bytes: answer.bytes, parts: vec![answer.concat()] },
+            true => ChunkedBody { bytes: answer.bytes, parts: vec![answer.concat()] },
             false => answer,
         }
     }
@@ -376,9 +376,9 @@ impl Watch {
     }
 
     /// Returns the initial SUBSCRIBED message of a gRPC stream.
-    pub(crate) fn subscribed_message(&mut self) -> Answer {
+    pub(crate) fn subscribed_message(&mut self) -> ChunkedBody {
         let snapshot = self.snapshot.take();
-        snapshot.map_or_else(Answer::default, |snapshot| subscribed(&snapshot, self.encoding))
+        snapshot.map_or_else(ChunkedBody::default, |snapshot| subscribed(&snapshot, self.encoding))
     }
 
     /// Like [`records`](Self::records), for gRPC: each element is one event without framing.
@@ -448,7 +448,7 @@ impl Drop for Watch {
 }
 
 /// Encodes the SUBSCRIBED event, which contains the whole state, without the RecordIO length prefix.
-fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> Answer {
+fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
     let mut parts = Parts::default();
     match encoding {
         Encoding::Protobuf => {

@@ -8,7 +8,7 @@ use mezzo_proto::v1::master::call::{DrainAgent, Type};
 use mezzo_types::{AgentId, FrameworkId};
 
 use super::{CallError, missing, not_answered};
-use crate::leader::handle::{Gone, Handle};
+use crate::leader::handle::{Handle, LeaderGone};
 
 /// Executes a call that changes the cluster.
 pub(super) async fn carry_out(
@@ -96,7 +96,7 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
 
 /// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. For commands whose
 /// response has no body.
-pub(super) fn done(result: Result<Result<Answer, Refusal>, Gone>) -> Result<(), CallError> {
+pub(super) fn done(result: Result<Result<Answer, Refusal>, LeaderGone>) -> Result<(), CallError> {
     match result {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(refusal)) => {

@@ -145,9 +145,9 @@ const VOLUME: &str = r#"{"name":"disk","type":"SCALAR","scalar":{"value":1},
     "disk":{"persistence":{"id":"v"},"volume":{"mode":"RW","container_path":"v"}}}"#;
 
 /// A fake log with the size limit of the real log.
-struct Strict;
+struct SizeLimitedLog;
 
-impl Log for Strict {
+impl Log for SizeLimitedLog {
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()> {
         anyhow::ensure!(payload.len() <= mezzo_replicated_log::MAX_PAYLOAD_BYTES, "too large");
         Ok(())
@@ -164,7 +164,7 @@ impl Log for Strict {
 
 /// A leader with an agent, and a framework that has an offer.
 struct World {
-    leader: Leader<Strict>,
+    leader: Leader<SizeLimitedLog>,
     stream: StreamId,
     /// The receiving ends of the framework's and the agent's connections, kept so that both stay open.
     _events: queue::Receiver<Event>,
@@ -182,7 +182,7 @@ impl World {
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
-        let leader = Leader::begin(core, clock, Strict, view, statistics, inbox, meters);
+        let leader = Leader::begin(core, clock, SizeLimitedLog, view, statistics, inbox, meters);
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
         let (messages, to_agent) = queue::queue(queue::QueueLimits::messages(100));
         let mut world = World {
@@ -217,7 +217,7 @@ impl World {
         self.leader.take(message);
         self.leader.settle().expect("the master leads on");
         while !self.leader.in_flight.is_empty() {
-            self.leader.notice(Notice::Committed);
+            self.leader.notification(LogNotification::Committed);
             self.leader.settle().expect("the master leads on");
         }
     }
@@ -286,7 +286,7 @@ fn register(
 }
 
 /// The protobuf fields that were already tested, as message name and field number.
-type Seen = BTreeSet<(String, i32)>;
+type TestedFields = BTreeSet<(String, i32)>;
 
 /// The messages of the API, by name.
 struct Schema(BTreeMap<String, DescriptorProto>);
@@ -319,7 +319,7 @@ impl Schema {
         templates: &[Vec<u8>],
         visit: &mut dyn FnMut(&str, Vec<u8>),
     ) -> usize {
-        let mut seen = Seen::new();
+        let mut seen = TestedFields::new();
         let mut count = 0;
         let mut counted = |path: &str, message: Vec<u8>| {
             count += 1;
@@ -350,7 +350,7 @@ impl Schema {
         name: &str,
         message: &[u8],
         add_parts: bool,
-        seen: &mut Seen,
+        seen: &mut TestedFields,
         visit: &mut dyn FnMut(&str, Vec<u8>),
     ) {
         for field in &self.0[name].field {

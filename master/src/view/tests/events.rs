@@ -9,7 +9,7 @@ use mezzo_proto::v1::master::Event;
 use mezzo_proto::v1::master::event::Type;
 
 use super::*;
-use crate::access::callers::{anybody, caller_by};
+use crate::access::callers::{caller_by, unrestricted};
 use crate::view::{CloseReason, HistoryLimits, Watch};
 
 /// A subscriber that rebuilds the state from its events.
@@ -25,7 +25,7 @@ struct Mirror {
 
 impl Mirror {
     fn new(view: &View, encoding: Encoding) -> Mirror {
-        let mut watch = view.watch(&anybody(), encoding);
+        let mut watch = view.watch(&unrestricted(), encoding);
         let first = watch.subscribed();
         let mut mirror = Mirror {
             watch,
@@ -185,9 +185,9 @@ async fn emits_events_for_same_changes_as_mesos() {
 #[tokio::test]
 async fn disconnects_oldest_subscriber_above_limit() {
     let view = View::new(HistoryLimits::default(), 2);
-    let mut first = view.watch(&anybody(), Encoding::Json);
-    let _second = view.watch(&anybody(), Encoding::Json);
-    let _third = view.watch(&anybody(), Encoding::Json);
+    let mut first = view.watch(&unrestricted(), Encoding::Json);
+    let _second = view.watch(&unrestricted(), Encoding::Json);
+    let _third = view.watch(&unrestricted(), Encoding::Json);
     assert_eq!(first.records().await, Err(CloseReason::Oldest));
     drop(first);
     assert_eq!(view.subscribers(), 2);
@@ -208,8 +208,8 @@ async fn subscribers_of_one_principal_do_not_cut_off_others() {
 #[tokio::test]
 async fn disconnects_only_slow_subscriber() {
     let view = View::default();
-    let mut slow = view.watch(&anybody(), Encoding::Protobuf);
-    let mut quick = view.watch(&anybody(), Encoding::Protobuf);
+    let mut slow = view.watch(&unrestricted(), Encoding::Protobuf);
+    let mut quick = view.watch(&unrestricted(), Encoding::Protobuf);
     // Large statuses fill the event buffer quickly.
     let mut big = task("f", "t", "a", TaskState::TaskRunning);
     big.statuses[0].message = Some("x".repeat(1 << 20));
@@ -235,7 +235,7 @@ async fn disconnects_only_slow_subscriber() {
 async fn subscriber_takes_large_backlog_in_parts() {
     let view = View::default();
     view.apply(framework("f"));
-    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
     for id in ["a", "b", "c"] {
         let mut big = task("f", id, "a", TaskState::TaskRunning);
         big.name = "x".repeat(300_000);
@@ -252,7 +252,7 @@ async fn subscriber_takes_large_backlog_in_parts() {
 #[tokio::test]
 async fn disconnects_subscriber_that_has_unread_events() {
     let view = View::default();
-    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
     view.cut_off_listeners();
     view.apply(framework("f"));
     view.pass().await;
@@ -280,7 +280,7 @@ async fn subscriber_gets_acls_that_changed_while_it_waited() {
 async fn subscriber_takes_burst_of_large_events_in_parts() {
     let view = View::default();
     view.apply(framework("f"));
-    let mut watch = view.watch(&anybody(), Encoding::Protobuf);
+    let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
     for id in ["a", "b", "c"] {
         let mut big = task("f", id, "a", TaskState::TaskRunning);
         big.name = "x".repeat(300_000);
@@ -297,7 +297,7 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
 async fn json_subscriber_takes_events_by_their_json_size() {
     let view = View::default();
     view.apply(framework("f"));
-    let mut watch = view.watch(&anybody(), Encoding::Json);
+    let mut watch = view.watch(&unrestricted(), Encoding::Json);
     for id in ["a", "b", "c"] {
         let mut escaped = task("f", id, "a", TaskState::TaskRunning);
         escaped.name = "\u{1}".repeat(50_000);

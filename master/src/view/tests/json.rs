@@ -7,7 +7,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::view::{Answer, MasterFacts, TasksQuery};
+use crate::view::{ChunkedBody, MasterFacts, TasksQuery};
 
 pub(super) fn master() -> MasterFacts {
     MasterFacts {
@@ -93,7 +93,7 @@ fn cluster() -> View {
     view
 }
 
-fn value(answer: Answer) -> Value {
+fn value(answer: ChunkedBody) -> Value {
     let bytes = answer.bytes;
     let text = answer.concat();
     assert_eq!(text.len(), bytes);
@@ -101,7 +101,7 @@ fn value(answer: Answer) -> Value {
 }
 
 /// Checks the raw text, because some tools distinguish `1.0` from `1`.
-fn has(answer: Answer, part: &str) {
+fn has(answer: ChunkedBody, part: &str) {
     let text = String::from_utf8(answer.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");
 }

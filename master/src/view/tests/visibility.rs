@@ -51,7 +51,7 @@ fn fill(view: &View) {
     view.apply(ViewChange::Task(other));
 }
 
-fn text(answer: crate::view::Answer) -> String {
+fn text(answer: crate::view::ChunkedBody) -> String {
     String::from_utf8(answer.concat().to_vec()).expect("JSON")
 }
 

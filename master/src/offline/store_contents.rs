@@ -15,7 +15,7 @@ use crate::registry::store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store
 
 /// Contents of a stopped master's store.
 #[derive(Debug)]
-pub struct Stored {
+pub struct StoreContents {
     work_dir: PathBuf,
     pub(crate) records: BTreeMap<&'static str, FamilyContents>,
     pub(crate) registry: Registry,
@@ -59,7 +59,7 @@ pub struct MasterLine {
     pub votes: bool,
 }
 
-impl Stored {
+impl StoreContents {
     /// Loads all readable records.
     ///
     /// # Errors
@@ -171,7 +171,7 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(work.path()).expect("opens");
         let registry = crate::registry::replica::lead_once(store).await;
-        let stored = Stored::read(work.path()).expect("reads");
+        let stored = StoreContents::read(work.path()).expect("reads");
         assert_eq!(stored.faults(), Vec::<String>::new());
         let summary = stored.summary();
         assert_eq!((summary.cluster_id, summary.node_id), (registry.counters.cluster_id, 1));
@@ -187,7 +187,7 @@ mod tests {
                 .put(META, APPLIED_KEY, 9_u64.to_be_bytes());
             store.write_and_sync(batch).expect("writes");
         }
-        let damaged = Stored::read(work.path()).expect("reads");
+        let damaged = StoreContents::read(work.path()).expect("reads");
         let faults = damaged.faults().join("; ");
         for part in [
             "agent 'bad' cannot be decoded",
