@@ -28,7 +28,7 @@ enum Probe {
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
-struct Times {
+struct CheckTiming {
     delay: Option<Duration>,
     interval: Option<Duration>,
     timeout: Option<Duration>,
@@ -50,7 +50,7 @@ struct Times {
 #[derive(Debug, Clone, PartialEq)]
 pub struct HealthCheck {
     probe: Probe,
-    times: Times,
+    times: CheckTiming,
     ipv6: bool,
     grace: Option<Duration>,
     consecutive_failures: Option<u32>,
@@ -63,7 +63,7 @@ pub struct HealthCheck {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Check {
     probe: Probe,
-    times: Times,
+    times: CheckTiming,
 }
 
 fn shell(line: impl Into<String>) -> Probe {
@@ -86,7 +86,7 @@ fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
 
 impl HealthCheck {
     fn of(probe: Probe) -> Self {
-        let times = Times::default();
+        let times = CheckTiming::default();
         HealthCheck { probe, times, ipv6: false, grace: None, consecutive_failures: None }
     }
 
@@ -192,7 +192,7 @@ impl HealthCheck {
 
 impl Check {
     fn of(probe: Probe) -> Self {
-        Check { probe, times: Times::default() }
+        Check { probe, times: CheckTiming::default() }
     }
 
     /// Like [`HealthCheck::shell`]; the result is the exit code.

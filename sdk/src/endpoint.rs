@@ -27,7 +27,7 @@ pub(crate) struct Target {
 impl Target {
     /// Returns a `Target` with an empty address. It is used only to build errors where the server's address is not
     /// known.
-    pub(crate) fn nowhere(server: ServerKind) -> Self {
+    pub(crate) fn without_address(server: ServerKind) -> Self {
         Target { server, address: String::new(), identity: Identity::default() }
     }
 

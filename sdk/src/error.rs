@@ -153,13 +153,15 @@ impl ConnectError {
     }
 
     /// Returns the reason to end the subscription if this error is fatal.
-    pub(crate) fn fatal_reason(&self) -> Option<Ended> {
+    pub(crate) fn fatal_reason(&self) -> Option<SubscriptionEnd> {
         match self {
-            ConnectError::Refused { server, code, message, .. } => {
-                Some(Ended::Refused { server: *server, code: *code, message: message.clone() })
-            }
+            ConnectError::Refused { server, code, message, .. } => Some(SubscriptionEnd::Refused {
+                server: *server,
+                code: *code,
+                message: message.clone(),
+            }),
             ConnectError::Protocol { server, problem, .. } => {
-                Some(Ended::Protocol { server: *server, problem: problem.clone() })
+                Some(SubscriptionEnd::Protocol { server: *server, problem: problem.clone() })
             }
             _ => None,
         }
@@ -213,7 +215,7 @@ pub enum CallError {
 /// The reason why a subscription ended permanently.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Ended {
+pub enum SubscriptionEnd {
     /// The framework was torn down by its own call.
     #[error("the framework was torn down by its own TEARDOWN call")]
     TornDown,

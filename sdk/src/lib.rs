@@ -99,7 +99,7 @@ pub use mezzo_proto::v1;
 pub use mezzo_types::is_terminal;
 
 pub use crate::check::{Check, CheckPort, HealthCheck};
-pub use crate::error::{CallError, ConnectError, Ended, OperatorError, ServerKind};
+pub use crate::error::{CallError, ConnectError, OperatorError, ServerKind, SubscriptionEnd};
 pub use crate::executor::{
     Environment, EnvironmentError, Executor, ExecutorCalls, ExecutorEvent, ExecutorEvents,
     task_status,
@@ -113,6 +113,6 @@ pub use crate::operator::{
 };
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
 pub use crate::secret::Secret;
-pub use crate::status::{Ending, state_name};
+pub use crate::status::{ProcessExit, state_name};
 pub use crate::task::{Demand, Task};
 pub use crate::transport::Transport;

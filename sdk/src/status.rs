@@ -9,29 +9,29 @@ pub fn state_name(number: i32) -> &'static str {
 
 /// The exit status of a task's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum ProcessExit {
     /// The process exited with this code.
     Exited(u8),
     /// The process was killed by this signal.
     Signaled(u8),
 }
 
-impl Ending {
+impl ProcessExit {
     /// Reads the exit status from a task status. Returns `None` if the process is still running,
     /// never started, or ended with an unknown status.
-    pub fn of(status: &TaskStatus) -> Option<Ending> {
+    pub fn of(status: &TaskStatus) -> Option<ProcessExit> {
         let termination = status.termination.as_ref()?;
         if let Some(signal) = termination.signal.filter(|signal| *signal != 0) {
-            return u8::try_from(signal).ok().map(Ending::Signaled);
+            return u8::try_from(signal).ok().map(ProcessExit::Signaled);
         }
-        termination.exit_code.and_then(|code| u8::try_from(code).ok()).map(Ending::Exited)
+        termination.exit_code.and_then(|code| u8::try_from(code).ok()).map(ProcessExit::Exited)
     }
 
     /// Returns the exit code that a shell would report: the process's own code, or 128 plus the signal number.
     pub fn shell_code(self) -> u8 {
         match self {
-            Ending::Exited(code) => code,
-            Ending::Signaled(signal) => signal.saturating_add(128),
+            ProcessExit::Exited(code) => code,
+            ProcessExit::Signaled(signal) => signal.saturating_add(128),
         }
     }
 }
@@ -41,23 +41,23 @@ mod tests {
     use super::*;
     use crate::v1::task_status::Termination;
 
-    fn ending(exit_code: Option<i32>, signal: Option<i32>) -> Option<Ending> {
+    fn ending(exit_code: Option<i32>, signal: Option<i32>) -> Option<ProcessExit> {
         let termination = Some(Termination { exit_code, signal, ..Default::default() });
-        Ending::of(&TaskStatus { termination, ..Default::default() })
+        ProcessExit::of(&TaskStatus { termination, ..Default::default() })
     }
 
     #[test]
     fn endings_are_read_from_the_termination_only() {
-        assert_eq!(Ending::of(&TaskStatus::default()), None);
-        assert_eq!(ending(Some(3), None), Some(Ending::Exited(3)));
-        assert_eq!(ending(Some(0), Some(9)), Some(Ending::Signaled(9)));
-        assert_eq!(ending(Some(1), Some(0)), Some(Ending::Exited(1)));
+        assert_eq!(ProcessExit::of(&TaskStatus::default()), None);
+        assert_eq!(ending(Some(3), None), Some(ProcessExit::Exited(3)));
+        assert_eq!(ending(Some(0), Some(9)), Some(ProcessExit::Signaled(9)));
+        assert_eq!(ending(Some(1), Some(0)), Some(ProcessExit::Exited(1)));
         assert_eq!(ending(Some(256), None), None, "no exit code is that large");
     }
 
     #[test]
     fn shell_codes() {
-        assert_eq!(Ending::Exited(255).shell_code(), 255);
-        assert_eq!(Ending::Signaled(15).shell_code(), 143);
+        assert_eq!(ProcessExit::Exited(255).shell_code(), 255);
+        assert_eq!(ProcessExit::Signaled(15).shell_code(), 143);
     }
 }

@@ -1,7 +1,7 @@
 //! `mezzo explain task`: the statuses of a task.
 
 use mezzo_sdk::v1::{Task, TaskStatus};
-use mezzo_sdk::{Ending, state_name};
+use mezzo_sdk::{ProcessExit, state_name};
 use serde::Serialize;
 
 use crate::output::Row;
@@ -29,9 +29,9 @@ pub(super) struct StatusRow {
 pub(super) fn of(task: &Task) -> Vec<StatusRow> {
     let mut before = None;
     let row = |status: &TaskStatus| {
-        let (exit_code, signal) = match Ending::of(status) {
-            Some(Ending::Exited(code)) => (Some(code), None),
-            Some(Ending::Signaled(signal)) => (None, Some(signal)),
+        let (exit_code, signal) = match ProcessExit::of(status) {
+            Some(ProcessExit::Exited(code)) => (Some(code), None),
+            Some(ProcessExit::Signaled(signal)) => (None, Some(signal)),
             None => (None, None),
         };
         let time = status.timestamp;

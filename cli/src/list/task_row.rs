@@ -1,7 +1,7 @@
 //! A line of `mezzo ps`.
 
 use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, Task, TaskState};
-use mezzo_sdk::{Ending, is_terminal, state_name};
+use mezzo_sdk::{ProcessExit, is_terminal, state_name};
 use serde::Serialize;
 
 use crate::find::last_status_time;
@@ -62,7 +62,7 @@ impl TaskRow {
         let since = Some(last_status_time(task)).filter(|time| *time > 0.0);
         let running = newest.filter(|status| status.state() == TaskState::TaskRunning);
         let unknown = running.is_some() && task.health_check.is_some();
-        let ending = newest.and_then(Ending::of);
+        let ending = newest.and_then(ProcessExit::of);
         let role = task
             .resources
             .iter()
@@ -98,11 +98,11 @@ impl TaskRow {
                 .find(|status| status.state() == TaskState::TaskRunning)
                 .and_then(|status| status.timestamp),
             exit_code: match ending {
-                Some(Ending::Exited(code)) => Some(code),
+                Some(ProcessExit::Exited(code)) => Some(code),
                 _ => None,
             },
             signal: match ending {
-                Some(Ending::Signaled(signal)) => Some(signal),
+                Some(ProcessExit::Signaled(signal)) => Some(signal),
                 _ => None,
             },
             reason: newest

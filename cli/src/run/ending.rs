@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
-use mezzo_sdk::{Ending, Task, state_name};
+use mezzo_sdk::{ProcessExit, Task, state_name};
 
 /// Exit code of `mezzo run` for a task that failed without an exit code of its own.
 pub(crate) const FAILED: u8 = 1;
@@ -14,11 +14,11 @@ const OUT_OF_MEMORY: &str = "Memory limit exceeded: Requested: ";
 
 /// The exit code that a shell would give the command.
 pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
-    match (status.state(), Ending::of(status)) {
+    match (status.state(), ProcessExit::of(status)) {
         (TaskState::TaskFinished, None) => 0,
         // The process exited with 0, but the task failed for another reason. Do not report success.
-        (TaskState::TaskFailed, Some(Ending::Exited(0))) => FAILED,
-        (TaskState::TaskKilled, Some(Ending::Exited(0))) if unhealthy(status) => FAILED,
+        (TaskState::TaskFailed, Some(ProcessExit::Exited(0))) => FAILED,
+        (TaskState::TaskKilled, Some(ProcessExit::Exited(0))) if unhealthy(status) => FAILED,
         (_, Some(ending)) => ending.shell_code(),
         (_, None) => FAILED,
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
-use mezzo_sdk::{CallError, Calls, Demand, Ended, Event, Events, Framework};
+use mezzo_sdk::{CallError, Calls, Demand, Event, Events, Framework, SubscriptionEnd};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::arguments::Global;
@@ -177,7 +177,7 @@ impl<'r> Runner<'r> {
         self.batch.task(0).demand()
     }
 
-    async fn handle(&mut self, event: Result<Event, Ended>) -> Result<(), Failure> {
+    async fn handle(&mut self, event: Result<Event, SubscriptionEnd>) -> Result<(), Failure> {
         match event {
             Ok(Event::Offers(offers)) => self.consider(&offers).await,
             Ok(Event::Update(status)) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::ServerKind;
-use crate::link::{self, Liveness, Outcome, Received};
+use crate::link::{self, Liveness, Outcome, ServerMessage};
 use crate::v1;
 use crate::v1::executor::connect_response::Message;
 use crate::v1::executor::executor_client::ExecutorClient;
@@ -36,10 +36,10 @@ impl link::Api for Api {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn received(response: ConnectResponse) -> Option<Received<Self>> {
+    fn received(response: ConnectResponse) -> Option<ServerMessage<Self>> {
         Some(match response.message? {
-            Message::Event(event) => Received::Event(event),
-            Message::Result(result) => Received::Outcome(Outcome {
+            Message::Event(event) => ServerMessage::Event(event),
+            Message::Result(result) => ServerMessage::Outcome(Outcome {
                 sequence: result.seq,
                 code: result.code,
                 message: result.message,
@@ -47,7 +47,7 @@ impl link::Api for Api {
         })
     }
 
-    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::Connecting<Self> {
+    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::ConnectFuture<Self> {
         let mut client = ExecutorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }
@@ -66,12 +66,12 @@ impl link::Api for Api {
 
 /// The ids that identify the executor in every call.
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
+pub(crate) struct ExecutorIds {
     pub(crate) framework_id: v1::FrameworkId,
     pub(crate) executor_id: v1::ExecutorId,
 }
 
-impl Identity {
+impl ExecutorIds {
     pub(crate) fn call(&self, kind: call::Type) -> Call {
         Call {
             executor_id: self.executor_id.clone(),

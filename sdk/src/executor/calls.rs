@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
 use crate::error::{CallError, ServerKind};
-use crate::executor::api::{Api, Identity};
+use crate::executor::api::{Api, ExecutorIds};
 use crate::executor::ledger::Ledger;
 use crate::link::Command;
 use crate::v1;
@@ -16,7 +16,7 @@ use crate::v1::executor::{Call, call};
 #[derive(Clone)]
 pub struct ExecutorCalls {
     commands: mpsc::Sender<Command<Api>>,
-    identity: Identity,
+    identity: ExecutorIds,
     ledger: Ledger,
 }
 
@@ -29,7 +29,7 @@ impl std::fmt::Debug for ExecutorCalls {
 impl ExecutorCalls {
     pub(crate) fn new(
         commands: mpsc::Sender<Command<Api>>,
-        identity: Identity,
+        identity: ExecutorIds,
         ledger: Ledger,
     ) -> Self {
         ExecutorCalls { commands, identity, ledger }

@@ -10,18 +10,18 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::backoff::Backoff;
-use crate::error::{ConnectError, Ended, ServerKind};
-use crate::executor::api::{Api, Identity};
-use crate::executor::event::{ExecutorEvent, Received};
+use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
+use crate::executor::api::{Api, ExecutorIds};
+use crate::executor::event::{DecodedEvent, ExecutorEvent};
 use crate::executor::ledger::Ledger;
-use crate::link::{self, Broken, Command, Finder, Link, Opened, Session, Step};
+use crate::link::{self, Command, Finder, Link, LinkError, OpenLink, Session, Step};
 use crate::v1::executor::{self, Call, call};
 
 /// The reason why a session ended.
 enum SessionEnd {
     /// The application dropped `ExecutorEvents`.
     Unwanted,
-    Ended(Ended),
+    Ended(SubscriptionEnd),
     Lost(String),
 }
 
@@ -35,19 +35,19 @@ pub(crate) struct Subscribed {
 /// Subscribes. The SUBSCRIBE call includes the unacknowledged tasks and status updates from `ledger`.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
-    identity: &Identity,
+    identity: &ExecutorIds,
     ledger: &Ledger,
 ) -> Result<Subscribed, ConnectError> {
     let call = Call { subscribe: Some(ledger.subscribe()), ..identity.call(call::Type::Subscribe) };
-    let Opened { link, first, target } = finder.open::<Api>(&call).await?;
-    let problem = match Received::from_wire(first.clone()) {
-        Received::Event(event @ ExecutorEvent::Subscribed { .. }) => {
+    let OpenLink { link, first, target } = finder.open::<Api>(&call).await?;
+    let problem = match DecodedEvent::from_wire(first.clone()) {
+        DecodedEvent::Event(event @ ExecutorEvent::Subscribed { .. }) => {
             return Ok(Subscribed { link, first, event });
         }
-        Received::Event(ExecutorEvent::Shutdown) => {
+        DecodedEvent::Event(ExecutorEvent::Shutdown) => {
             return Ok(Subscribed { link, first, event: ExecutorEvent::Shutdown });
         }
-        Received::Error(message) => {
+        DecodedEvent::Error(message) => {
             return Err(ConnectError::Refused {
                 server: target.server,
                 address: target.address,
@@ -55,23 +55,23 @@ pub(crate) async fn subscribe(
                 message,
             });
         }
-        Received::Event(_) => "an event came before SUBSCRIBED".to_owned(),
-        Received::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        Received::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        DecodedEvent::Event(_) => "an event came before SUBSCRIBED".to_owned(),
+        DecodedEvent::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
+        DecodedEvent::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
 
 pub(crate) struct Connection {
     pub(crate) finder: Finder,
-    pub(crate) identity: Identity,
+    pub(crate) identity: ExecutorIds,
     pub(crate) ledger: Ledger,
     pub(crate) backoff: Backoff,
     /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the executor shuts down
     /// without trying.
     pub(crate) recovery_timeout: Option<Duration>,
     pub(crate) commands: mpsc::Receiver<Command<Api>>,
-    pub(crate) events: mpsc::Sender<Result<ExecutorEvent, Ended>>,
+    pub(crate) events: mpsc::Sender<Result<ExecutorEvent, SubscriptionEnd>>,
 }
 
 impl Connection {
@@ -92,7 +92,7 @@ impl Connection {
                 if self.shut_down(shutdown).await.is_none() {
                     return;
                 }
-                break Ended::Shutdown { reason };
+                break SubscriptionEnd::Shutdown { reason };
             };
             if self.announce(reason).await.is_none() {
                 return;
@@ -143,25 +143,25 @@ impl Connection {
                 }
             };
             match step {
-                Ok(Step::Event(event)) => match Received::from_wire(event) {
-                    Received::Event(event) => {
+                Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
+                    DecodedEvent::Event(event) => {
                         *shutdown |= event == ExecutorEvent::Shutdown;
                         if let Some(over) = self.forward(event) {
                             return over;
                         }
                     }
-                    Received::Error(message) => {
-                        return SessionEnd::Ended(Ended::Error {
+                    DecodedEvent::Error(message) => {
+                        return SessionEnd::Ended(SubscriptionEnd::Error {
                             server: ServerKind::Agent,
                             message,
                         });
                     }
-                    Received::Heartbeat | Received::Unintelligible => {}
+                    DecodedEvent::Heartbeat | DecodedEvent::Unintelligible => {}
                 },
                 Ok(Step::Answered { note, accepted: false }) => self.ledger.refused(&note.uuid),
                 Ok(Step::Answered { accepted: true, .. }) => {}
-                Err(Broken::Lost(reason)) => return SessionEnd::Lost(reason),
-                Err(Broken::Fatal(error)) => {
+                Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
+                Err(LinkError::Fatal(error)) => {
                     return match error.fatal_reason() {
                         Some(ended) => SessionEnd::Ended(ended),
                         None => SessionEnd::Lost(error.to_string()),
@@ -222,7 +222,10 @@ impl Connection {
 
     /// Resubscribes, retrying until a fatal error or the timeout. Returns `None` if the event
     /// stream was dropped.
-    async fn reconnect(&mut self, recovery_timeout: Duration) -> Option<Result<Subscribed, Ended>> {
+    async fn reconnect(
+        &mut self,
+        recovery_timeout: Duration,
+    ) -> Option<Result<Subscribed, SubscriptionEnd>> {
         let (mut finder, identity) = (self.finder.clone(), self.identity.clone());
         finder.lost();
         let ledger = self.ledger.clone();
@@ -232,7 +235,7 @@ impl Connection {
             if Instant::now() + pause > deadline {
                 let reason =
                     format!("the agent did not return within {} s", recovery_timeout.as_secs());
-                return Some(Err(Ended::Shutdown { reason }));
+                return Some(Err(SubscriptionEnd::Shutdown { reason }));
             }
             let attempt = async {
                 finder.pause(pause).await;

@@ -51,7 +51,7 @@ pub enum ExecutorEvent {
 /// A decoded event from the agent. The application receives only the contents of the `Event` variant; the SDK handles
 /// the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
-pub(crate) enum Received {
+pub(crate) enum DecodedEvent {
     Event(ExecutorEvent),
     Heartbeat,
     /// The agent sent an ERROR event with this message, which ends the subscription.
@@ -60,14 +60,16 @@ pub(crate) enum Received {
     Unintelligible,
 }
 
-impl Received {
+impl DecodedEvent {
     pub(crate) fn from_wire(event: executor::Event) -> Self {
         use executor::event::Type;
         let received = match event.r#type.and_then(|number| Type::try_from(number).ok()) {
-            Some(Type::Heartbeat) => return Received::Heartbeat,
+            Some(Type::Heartbeat) => return DecodedEvent::Heartbeat,
             Some(Type::Error) => {
                 let message = event.error.map(|error| error.message);
-                return Received::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
+                return DecodedEvent::Error(
+                    message.unwrap_or_else(|| "no reason given".to_owned()),
+                );
             }
             Some(Type::Shutdown) => Some(ExecutorEvent::Shutdown),
             Some(Type::Subscribed) => {
@@ -97,7 +99,7 @@ impl Received {
             }
             Some(Type::Unknown) | None => None,
         };
-        received.map_or(Received::Unintelligible, Received::Event)
+        received.map_or(DecodedEvent::Unintelligible, DecodedEvent::Event)
     }
 }
 
@@ -109,10 +111,13 @@ mod tests {
     fn rejects_event_without_body() {
         for kind in [executor::event::Type::Launch, executor::event::Type::Unknown] {
             let event = executor::Event { r#type: Some(kind as i32), ..Default::default() };
-            assert!(matches!(Received::from_wire(event), Received::Unintelligible));
+            assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
         }
         let kind = Some(executor::event::Type::Shutdown as i32);
         let event = executor::Event { r#type: kind, ..Default::default() };
-        assert!(matches!(Received::from_wire(event), Received::Event(ExecutorEvent::Shutdown)));
+        assert!(matches!(
+            DecodedEvent::from_wire(event),
+            DecodedEvent::Event(ExecutorEvent::Shutdown)
+        ));
     }
 }

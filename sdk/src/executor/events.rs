@@ -2,33 +2,33 @@
 
 use tokio::sync::mpsc;
 
-use crate::error::{Ended, ServerKind};
+use crate::error::{ServerKind, SubscriptionEnd};
 use crate::executor::event::ExecutorEvent;
 
 /// The events of a subscription, in order. Dropping it ends the subscription.
 #[derive(Debug)]
 pub struct ExecutorEvents {
-    queue: mpsc::Receiver<Result<ExecutorEvent, Ended>>,
-    ended: Option<Ended>,
+    queue: mpsc::Receiver<Result<ExecutorEvent, SubscriptionEnd>>,
+    ended: Option<SubscriptionEnd>,
 }
 
 impl ExecutorEvents {
-    pub(crate) fn new(queue: mpsc::Receiver<Result<ExecutorEvent, Ended>>) -> Self {
+    pub(crate) fn new(queue: mpsc::Receiver<Result<ExecutorEvent, SubscriptionEnd>>) -> Self {
         ExecutorEvents { queue, ended: None }
     }
 
     /// Returns the next event. Cancel-safe.
     ///
     /// # Errors
-    /// Returns [`Ended`] if the subscription has ended permanently; the executor should then exit.
+    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently; the executor should then exit.
     /// Every later call returns the same error.
-    pub async fn next(&mut self) -> Result<ExecutorEvent, Ended> {
+    pub async fn next(&mut self) -> Result<ExecutorEvent, SubscriptionEnd> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
         // The queue closes without a final error only if the runtime drops the connection task.
         let next = self.queue.recv().await.unwrap_or_else(|| {
-            Err(Ended::Protocol {
+            Err(SubscriptionEnd::Protocol {
                 server: ServerKind::Agent,
                 problem: "the runtime dropped the connection task".to_owned(),
             })

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::backoff::Backoff;
 use crate::detection::Detector;
 use crate::error::{ConnectError, ServerKind};
-use crate::executor::api::Identity;
+use crate::executor::api::ExecutorIds;
 use crate::executor::connection::Connection;
 use crate::executor::ledger::Ledger;
 use crate::link::Finder;
@@ -44,7 +44,7 @@ const EVENT_QUEUE: usize = 8192;
 
 /// Default for how long the first subscription is retried. Retries are needed because an agent that is busy with other
 /// executors may not accept it at once.
-const PATIENCE: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
@@ -53,7 +53,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub struct Executor {
     environment: Environment,
     transport: Transport,
-    patience: Duration,
+    start_timeout: Duration,
 }
 
 impl Executor {
@@ -67,7 +67,7 @@ impl Executor {
 
     /// Creates an executor with an explicit configuration.
     pub fn new(environment: Environment) -> Self {
-        Executor { environment, transport: Transport::default(), patience: PATIENCE }
+        Executor { environment, transport: Transport::default(), start_timeout: START_TIMEOUT }
     }
 
     /// Returns the executor's configuration.
@@ -82,8 +82,8 @@ impl Executor {
     }
 
     /// Sets how long [`start`](Self::start) retries. The default is 15 s.
-    pub fn patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn start_timeout(mut self, start_timeout: Duration) -> Self {
+        self.start_timeout = start_timeout;
         self
     }
 
@@ -92,7 +92,7 @@ impl Executor {
     /// # Errors
     /// Returns a [`ConnectError`] if the agent's address is invalid, or if the agent is unreachable
     /// or refuses the subscription. Temporary errors are retried first; see
-    /// [`patience`](Self::patience).
+    /// [`start_timeout`](Self::start_timeout).
     pub async fn start(self) -> Result<(ExecutorCalls, ExecutorEvents), ConnectError> {
         let Environment { agent, framework_id, executor_id, token, .. } = self.environment.clone();
         let detector = Detector::parse(ServerKind::Agent, &agent)?;
@@ -106,12 +106,12 @@ impl Executor {
             detector.with_identity(AuthHeader::from(authorization).into()),
             self.transport,
         );
-        let identity = Identity { framework_id, executor_id };
+        let identity = ExecutorIds { framework_id, executor_id };
         let ledger = Ledger::default();
 
         let longest = self.environment.subscription_backoff_max.max(FIRST_PAUSE);
         let backoff = Backoff::new(FIRST_PAUSE, longest);
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.start_timeout;
         let mut pauses = backoff.clone();
         let subscribed = loop {
             match connection::subscribe(&mut finder, &identity, &ledger).await {

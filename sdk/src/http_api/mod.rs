@@ -9,4 +9,4 @@ mod records;
 pub(crate) use client::{Client, send};
 pub(crate) use encoding::Encoding;
 pub(crate) use peer::{Peer, Reply, Sender};
-pub(crate) use records::{Records, RecordsError};
+pub(crate) use records::{RecordReader, RecordsError};

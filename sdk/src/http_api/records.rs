@@ -23,17 +23,17 @@ pub(crate) enum RecordsError {
 
 /// A stream of messages.
 #[derive(Debug)]
-pub(crate) struct Records<M> {
+pub(crate) struct RecordReader<M> {
     body: Incoming,
     decoder: Decoder,
     encoding: Encoding,
     message: PhantomData<fn() -> M>,
 }
 
-impl<M: Message + JsonMessage + Default> Records<M> {
+impl<M: Message + JsonMessage + Default> RecordReader<M> {
     pub(crate) fn new(body: Incoming, encoding: Encoding) -> Self {
         let decoder = Decoder::new(MAX_MESSAGE_BYTES);
-        Records { body, decoder, encoding, message: PhantomData }
+        RecordReader { body, decoder, encoding, message: PhantomData }
     }
 
     /// Returns the next message, or `None` at the end of the stream. Cancel-safe: a partial message

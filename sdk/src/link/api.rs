@@ -12,11 +12,11 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::Numbered;
+use super::NumberedCall;
 use crate::error::ServerKind;
 
 /// The queued calls, as the request stream that gRPC sends.
-pub(crate) struct Requests<A: Api>(pub(super) ReceiverStream<Numbered<A>>);
+pub(crate) struct Requests<A: Api>(pub(super) ReceiverStream<NumberedCall<A>>);
 
 impl<A: Api> Stream for Requests<A> {
     type Item = A::Request;
@@ -28,7 +28,7 @@ impl<A: Api> Stream for Requests<A> {
 }
 
 /// A gRPC stream that is being opened.
-pub(crate) type Connecting<A> =
+pub(crate) type ConnectFuture<A> =
     Pin<Box<dyn Future<Output = Result<Streaming<<A as Api>::Response>, Status>> + Send>>;
 
 /// An API in which SUBSCRIBE opens a stream of events, and the client then sends calls.
@@ -47,14 +47,14 @@ pub(crate) trait Api: Send + Sync + Sized + 'static {
     type Note: Send + 'static;
 
     fn request(sequence: u64, call: Self::Call) -> Self::Request;
-    fn received(response: Self::Response) -> Option<Received<Self>>;
-    fn connect(channel: AuthChannel, requests: Requests<Self>) -> Connecting<Self>;
+    fn received(response: Self::Response) -> Option<ServerMessage<Self>>;
+    fn connect(channel: AuthChannel, requests: Requests<Self>) -> ConnectFuture<Self>;
     fn liveness(event: &Self::Event) -> Liveness;
     fn note(call: &Self::Call) -> Option<Self::Note>;
 }
 
 /// A message from the server.
-pub(crate) enum Received<A: Api> {
+pub(crate) enum ServerMessage<A: Api> {
     Event(A::Event),
     Outcome(Outcome),
 }

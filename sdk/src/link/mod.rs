@@ -14,8 +14,8 @@ mod session;
 
 use tokio::sync::mpsc;
 
-pub(crate) use api::{Api, Connecting, Liveness, Outcome, Received, Requests};
-pub(crate) use open::{Finder, Opened};
+pub(crate) use api::{Api, ConnectFuture, Liveness, Outcome, Requests, ServerMessage};
+pub(crate) use open::{Finder, OpenLink};
 pub(crate) use over_grpc::leader_of;
 pub(crate) use session::{Command, Session, Step};
 
@@ -28,11 +28,11 @@ const OUTGOING_QUEUE: usize = 64;
 const FIRST_SEQUENCE: u64 = 1;
 
 /// A call with its sequence number. The server's response repeats the number.
-type Numbered<A> = (u64, <A as Api>::Call);
+type NumberedCall<A> = (u64, <A as Api>::Call);
 
 /// One connection with an established subscription.
 pub(crate) struct Link<A: Api> {
-    outgoing: mpsc::Sender<Numbered<A>>,
+    outgoing: mpsc::Sender<NumberedCall<A>>,
     incoming: Incoming<A>,
 }
 
@@ -43,7 +43,7 @@ enum Incoming<A: Api> {
 
 impl<A: Api> Incoming<A> {
     /// Returns the next message. `pending` is the number of unanswered calls. Cancel-safe.
-    async fn next(&mut self, pending: usize) -> Result<Received<A>, Broken> {
+    async fn next(&mut self, pending: usize) -> Result<ServerMessage<A>, LinkError> {
         match self {
             Incoming::Grpc(incoming) => incoming.next().await,
             Incoming::Http(incoming) => incoming.next(pending).await,
@@ -53,7 +53,7 @@ impl<A: Api> Incoming<A> {
 
 /// The reason why a subscription's connection ended.
 #[derive(Debug)]
-pub(crate) enum Broken {
+pub(crate) enum LinkError {
     /// The connection was lost. Reconnecting may succeed.
     Lost(String),
     /// A permanent error. Reconnecting will not help.

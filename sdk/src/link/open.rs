@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_replicated_log_election::{Address, Pauses, Search, SearchStep};
 use tokio::time::{sleep, timeout};
 
-use super::{Api, Broken, FIRST_SEQUENCE, Link, Received, over_grpc, over_http};
+use super::{Api, FIRST_SEQUENCE, Link, LinkError, ServerMessage, over_grpc, over_http};
 use crate::backoff::random_seed;
 use crate::detection::{Detector, no_address};
 use crate::endpoint::Target;
@@ -39,7 +39,7 @@ pub(super) enum OpenError {
 }
 
 /// An established subscription.
-pub(crate) struct Opened<A: Api> {
+pub(crate) struct OpenLink<A: Api> {
     pub(crate) link: Link<A>,
     /// The first event that the server sent on this subscription.
     pub(crate) first: A::Event,
@@ -72,9 +72,9 @@ impl Finder {
     pub(crate) async fn open<A: Api>(
         &mut self,
         subscribe: &A::Call,
-    ) -> Result<Opened<A>, ConnectError> {
+    ) -> Result<OpenLink<A>, ConnectError> {
         let candidates = self.detector.candidates().await?;
-        let patience = match candidates.len() {
+        let attempt_timeout = match candidates.len() {
             0 | 1 => SUBSCRIBE_TIMEOUT,
             _ => SUBSCRIBE_TIMEOUT_OF_MANY,
         };
@@ -85,11 +85,11 @@ impl Finder {
         while let SearchStep::Try(address) = self.search.step() {
             let target = self.detector.target(&address);
             let attempt = self.subscribe::<A>(&target, subscribe.clone());
-            let error = match timeout(patience, attempt).await {
+            let error = match timeout(attempt_timeout, attempt).await {
                 Ok(Ok((link, first))) => {
                     self.search.established();
                     self.subscribed = Some(address);
-                    return Ok(Opened { link, first, target });
+                    return Ok(OpenLink { link, first, target });
                 }
                 Ok(Err(OpenError::Failed(error @ ConnectError::Refused { .. }))) => {
                     return Err(error);
@@ -101,7 +101,9 @@ impl Finder {
                     self.doubted = Some(address);
                     not_ready(target, message)
                 }
-                Err(_) => not_ready(target, format!("no answer within {} s", patience.as_secs())),
+                Err(_) => {
+                    not_ready(target, format!("no answer within {} s", attempt_timeout.as_secs()))
+                }
             };
             kept = Some(match kept {
                 Some(before) if rank(&before) > rank(&error) => before,
@@ -154,8 +156,8 @@ impl Finder {
         };
         loop {
             match link.incoming.next(1).await {
-                Ok(Received::Event(event)) => return Ok((link, event)),
-                Ok(Received::Outcome(outcome)) if outcome.sequence == FIRST_SEQUENCE => {
+                Ok(ServerMessage::Event(event)) => return Ok((link, event)),
+                Ok(ServerMessage::Outcome(outcome)) if outcome.sequence == FIRST_SEQUENCE => {
                     let Target { server, address, .. } = target.clone();
                     match outcome.code {
                         200..300 => {}
@@ -175,12 +177,12 @@ impl Finder {
                         }
                     }
                 }
-                Ok(Received::Outcome(_)) => {}
-                Err(Broken::Lost(_)) => {
+                Ok(ServerMessage::Outcome(_)) => {}
+                Err(LinkError::Lost(_)) => {
                     let message = "the stream ended before SUBSCRIBE was answered".to_owned();
                     return Err(OpenError::Failed(not_ready(target.clone(), message)));
                 }
-                Err(Broken::Fatal(error)) => return Err(OpenError::Failed(at(target, error))),
+                Err(LinkError::Fatal(error)) => return Err(OpenError::Failed(at(target, error))),
             }
         }
     }

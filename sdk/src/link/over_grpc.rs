@@ -8,7 +8,7 @@ use tonic::Streaming;
 
 use super::api::Requests;
 use super::open::OpenError;
-use super::{Api, Broken, FIRST_SEQUENCE, Link, OUTGOING_QUEUE, Received};
+use super::{Api, FIRST_SEQUENCE, Link, LinkError, OUTGOING_QUEUE, ServerMessage};
 use crate::endpoint::Target;
 use crate::error::ConnectError;
 
@@ -30,7 +30,7 @@ pub(super) async fn open<A: Api>(
 }
 
 impl<A: Api> Incoming<A> {
-    pub(super) async fn next(&mut self) -> Result<Received<A>, Broken> {
+    pub(super) async fn next(&mut self) -> Result<ServerMessage<A>, LinkError> {
         loop {
             match self.0.message().await {
                 Ok(Some(response)) => {
@@ -39,13 +39,15 @@ impl<A: Api> Incoming<A> {
                     }
                 }
                 Ok(None) => {
-                    return Err(Broken::Lost(format!("the {} closed the stream", A::SERVER)));
+                    return Err(LinkError::Lost(format!("the {} closed the stream", A::SERVER)));
                 }
                 Err(status) => {
-                    let nowhere = Target::nowhere(A::SERVER);
-                    return Err(match refusal(&nowhere, &status) {
-                        OpenError::Failed(error) if !error.is_temporary() => Broken::Fatal(error),
-                        _ => Broken::Lost(status.message().to_owned()),
+                    let without_address = Target::without_address(A::SERVER);
+                    return Err(match refusal(&without_address, &status) {
+                        OpenError::Failed(error) if !error.is_temporary() => {
+                            LinkError::Fatal(error)
+                        }
+                        _ => LinkError::Lost(status.message().to_owned()),
                     });
                 }
             }

@@ -8,10 +8,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::open::OpenError;
-use super::{Api, Broken, Link, Numbered, OUTGOING_QUEUE, Outcome, Received};
+use super::{Api, Link, LinkError, NumberedCall, OUTGOING_QUEUE, Outcome, ServerMessage};
 use crate::endpoint::Target;
 use crate::error::ConnectError;
-use crate::http_api::{Encoding, Peer, Records, RecordsError, Reply, Sender, send};
+use crate::http_api::{Encoding, Peer, RecordReader, RecordsError, Reply, Sender, send};
 
 /// The header with the id of a subscription. A master sets it in its response to SUBSCRIBE, and the client repeats it
 /// in every later call. Agents do not use this header.
@@ -25,7 +25,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(75);
 const LINGER: Duration = Duration::from_secs(2);
 
 pub(super) struct Incoming<A: Api> {
-    records: Records<A::Event>,
+    records: RecordReader<A::Event>,
     outcomes: mpsc::Receiver<Outcome>,
     /// Time at which to stop waiting for the responses to pending calls. `None` until the event stream ends.
     closing: Option<Instant>,
@@ -55,7 +55,7 @@ pub(super) async fn open<A: Api>(
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
     let (answers, outcomes) = mpsc::channel(OUTGOING_QUEUE);
     tokio::spawn(post_all::<A>(peer, stream_id, queue, answers));
-    let records = Records::new(reply.body, encoding);
+    let records = RecordReader::new(reply.body, encoding);
     let incoming = Incoming { records, outcomes, closing: None };
     Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)) })
 }
@@ -87,7 +87,7 @@ fn not_ready(target: &Target, message: String) -> OpenError {
 }
 
 impl<A: Api> Incoming<A> {
-    pub(super) async fn next(&mut self, pending: usize) -> Result<Received<A>, Broken> {
+    pub(super) async fn next(&mut self, pending: usize) -> Result<ServerMessage<A>, LinkError> {
         loop {
             let closing = self.closing;
             if closing.is_some() && pending == 0 {
@@ -96,13 +96,13 @@ impl<A: Api> Incoming<A> {
             tokio::select! {
                 // Cancel-safe: a partial record stays in the decoder.
                 record = self.records.next(), if closing.is_none() => match record {
-                    Ok(Some(event)) => return Ok(Received::Event(event)),
+                    Ok(Some(event)) => return Ok(ServerMessage::Event(event)),
                     Ok(None) => self.closing = Some(Instant::now() + LINGER),
                     Err(RecordsError::Broken(error)) => {
-                        return Err(Broken::Lost(error.to_string()));
+                        return Err(LinkError::Lost(error.to_string()));
                     }
                     Err(RecordsError::Unintelligible(problem)) => {
-                        return Err(Broken::Fatal(ConnectError::Protocol {
+                        return Err(LinkError::Fatal(ConnectError::Protocol {
                             server: A::SERVER,
                             address: String::new(),
                             problem,
@@ -111,8 +111,8 @@ impl<A: Api> Incoming<A> {
                 },
                 // Cancel-safe: an outcome is either received or still in the queue.
                 outcome = self.outcomes.recv() => return match outcome {
-                    Some(outcome) => Ok(Received::Outcome(outcome)),
-                    None => Err(Broken::Lost("the HTTP connection used for sending calls broke".to_owned())),
+                    Some(outcome) => Ok(ServerMessage::Outcome(outcome)),
+                    None => Err(LinkError::Lost("the HTTP connection used for sending calls broke".to_owned())),
                 },
                 () = sleep_until(closing.unwrap_or_else(Instant::now)), if closing.is_some() => {
                     return Err(closed::<A>());
@@ -122,8 +122,8 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-fn closed<A: Api>() -> Broken {
-    Broken::Lost(format!("the {} closed the stream", A::SERVER))
+fn closed<A: Api>() -> LinkError {
+    LinkError::Lost(format!("the {} closed the stream", A::SERVER))
 }
 
 /// Posts queued calls in order and forwards the results. A call that gets no response ends the connection, because the
@@ -131,7 +131,7 @@ fn closed<A: Api>() -> Broken {
 async fn post_all<A: Api>(
     peer: Peer,
     stream_id: Option<HeaderValue>,
-    mut queue: mpsc::Receiver<Numbered<A>>,
+    mut queue: mpsc::Receiver<NumberedCall<A>>,
     answers: mpsc::Sender<Outcome>,
 ) {
     let mut idle = None;

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Api, Broken, FIRST_SEQUENCE, Link, Liveness, Numbered, Outcome, Received};
+use super::{Api, FIRST_SEQUENCE, Link, LinkError, Liveness, NumberedCall, Outcome, ServerMessage};
 use crate::error::CallError;
 use crate::heartbeat::Watchdog;
 
@@ -31,7 +31,7 @@ impl<A: Api> Command<A> {
     }
 }
 
-struct Pending<A: Api> {
+struct PendingCall<A: Api> {
     name: &'static str,
     note: Option<A::Note>,
     reply: Option<oneshot::Sender<Result<(), CallError>>>,
@@ -52,10 +52,10 @@ pub(crate) enum Step<A: Api> {
 /// as disconnected.
 pub(crate) struct Session<A: Api> {
     link: Link<A>,
-    pending: HashMap<u64, Pending<A>>,
+    pending: HashMap<u64, PendingCall<A>>,
     /// Calls that the SDK generates itself, such as heartbeats. They are sent before the application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
-    queued: Option<Numbered<A>>,
+    queued: Option<NumberedCall<A>>,
     sequence: u64,
     watchdog: Watchdog,
 }
@@ -86,7 +86,7 @@ impl<A: Api> Session<A> {
     pub(crate) async fn step(
         &mut self,
         commands: &mut mpsc::Receiver<Command<A>>,
-    ) -> Result<Step<A>, Broken> {
+    ) -> Result<Step<A>, LinkError> {
         loop {
             let room = self.pending.len() < MAX_PENDING;
             if room
@@ -102,11 +102,11 @@ impl<A: Api> Session<A> {
             tokio::select! {
                 // Cancel-safe: a partial message stays in the stream.
                 received = self.link.incoming.next(self.pending.len()) => match received? {
-                    Received::Event(event) => {
+                    ServerMessage::Event(event) => {
                         self.track_heartbeat(&event);
                         return Ok(Step::Event(event));
                     }
-                    Received::Outcome(outcome) => {
+                    ServerMessage::Outcome(outcome) => {
                         self.watchdog.received(Instant::now());
                         if let Some(step) = self.settle(outcome) {
                             return Ok(step);
@@ -119,7 +119,7 @@ impl<A: Api> Session<A> {
                         (Ok(permit), Some(numbered)) => permit.send(numbered),
                         _ => {
                             let message = format!("the stream to the {} is closed", A::SERVER);
-                            return Err(Broken::Lost(message));
+                            return Err(LinkError::Lost(message));
                         }
                     }
                 }
@@ -129,7 +129,7 @@ impl<A: Api> Session<A> {
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     let message = format!("the heartbeats of the {} stopped", A::SERVER);
-                    return Err(Broken::Lost(message));
+                    return Err(LinkError::Lost(message));
                 }
             }
         }
@@ -143,7 +143,7 @@ impl<A: Api> Session<A> {
     ) {
         self.sequence += 1;
         let note = A::note(&call);
-        self.pending.insert(self.sequence, Pending { name, note, reply });
+        self.pending.insert(self.sequence, PendingCall { name, note, reply });
         self.queued = Some((self.sequence, call));
     }
 
@@ -158,7 +158,7 @@ impl<A: Api> Session<A> {
 
     /// Delivers the result of a call to its caller.
     fn settle(&mut self, outcome: Outcome) -> Option<Step<A>> {
-        let Pending { name, note, reply } = self.pending.remove(&outcome.sequence)?;
+        let PendingCall { name, note, reply } = self.pending.remove(&outcome.sequence)?;
         let accepted = (200..300).contains(&outcome.code);
         if let Some(reply) = reply {
             let answer = if accepted {

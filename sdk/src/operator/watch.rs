@@ -8,7 +8,7 @@ use tonic::Streaming;
 
 use crate::error::{OperatorError, ServerKind};
 use crate::heartbeat::Watchdog;
-use crate::http_api::{Encoding, Records, RecordsError};
+use crate::http_api::{Encoding, RecordReader, RecordsError};
 use crate::v1;
 use crate::v1::TaskState;
 use crate::v1::master::response::{GetState, get_agents, get_frameworks};
@@ -57,7 +57,7 @@ pub struct ClusterEvents {
 #[derive(Debug)]
 enum Backend {
     Grpc(Box<Streaming<Event>>),
-    Http(Box<Records<Event>>),
+    Http(Box<RecordReader<Event>>),
 }
 
 impl ClusterEvents {
@@ -70,7 +70,7 @@ impl ClusterEvents {
     }
 
     pub(crate) fn over_http(address: String, body: Incoming, encoding: Encoding) -> Self {
-        let records = Records::new(body, encoding);
+        let records = RecordReader::new(body, encoding);
         ClusterEvents {
             address,
             backend: Backend::Http(Box::new(records)),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::ServerKind;
-use crate::link::{self, Liveness, Outcome, Received};
+use crate::link::{self, Liveness, Outcome, ServerMessage};
 use crate::v1::scheduler::connect_response::Message;
 use crate::v1::scheduler::scheduler_client::SchedulerClient;
 use crate::v1::scheduler::{Call, ConnectRequest, ConnectResponse, Event, call, event};
@@ -37,10 +37,10 @@ impl link::Api for Api {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn received(response: ConnectResponse) -> Option<Received<Self>> {
+    fn received(response: ConnectResponse) -> Option<ServerMessage<Self>> {
         Some(match response.message? {
-            Message::Event(event) => Received::Event(*event),
-            Message::Result(result) => Received::Outcome(Outcome {
+            Message::Event(event) => ServerMessage::Event(*event),
+            Message::Result(result) => ServerMessage::Outcome(Outcome {
                 sequence: result.seq,
                 code: result.code,
                 message: result.message,
@@ -48,7 +48,7 @@ impl link::Api for Api {
         })
     }
 
-    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::Connecting<Self> {
+    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::ConnectFuture<Self> {
         let mut client = SchedulerClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }

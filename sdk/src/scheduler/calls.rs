@@ -287,7 +287,7 @@ impl Calls {
     }
 
     /// Ends every task and removes the framework; its id cannot be used again. [`crate::Events`]
-    /// then ends with [`crate::Ended::TornDown`].
+    /// then ends with [`crate::SubscriptionEnd::TornDown`].
     pub async fn teardown(&self) -> Result<(), CallError> {
         self.call(Call { r#type: Some(call::Type::Teardown as i32), ..Default::default() }).await
     }

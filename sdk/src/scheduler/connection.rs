@@ -11,10 +11,10 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 use crate::backoff::Backoff;
-use crate::error::{ConnectError, Ended, ServerKind};
-use crate::link::{Broken, Command, Finder, Link, Opened, Session, Step};
+use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
+use crate::link::{Command, Finder, Link, LinkError, OpenLink, Session, Step};
 use crate::scheduler::api::{Api, Note};
-use crate::scheduler::event::{Event, Received};
+use crate::scheduler::event::{DecodedEvent, Event};
 use crate::scheduler::subscription::Subscription;
 use crate::v1;
 use crate::v1::scheduler;
@@ -23,7 +23,7 @@ use crate::v1::scheduler;
 enum SessionEnd {
     /// The application dropped `Events`.
     Unwanted,
-    Ended(Ended),
+    Ended(SubscriptionEnd),
     Lost(String),
 }
 
@@ -40,24 +40,24 @@ pub(crate) async fn subscribe(
     finder: &mut Finder,
     subscription: &Subscription,
 ) -> Result<Subscribed, ConnectError> {
-    let Opened { link, first, target } = finder.open::<Api>(&subscription.call()).await?;
+    let OpenLink { link, first, target } = finder.open::<Api>(&subscription.call()).await?;
     let refused = |message| ConnectError::Refused {
         server: target.server,
         address: target.address.clone(),
         code: 403,
         message,
     };
-    let problem = match Received::from_wire(first.clone()) {
-        Received::Event(event) => match &event {
+    let problem = match DecodedEvent::from_wire(first.clone()) {
+        DecodedEvent::Event(event) => match &event {
             Event::Subscribed { framework_id, .. } => {
                 let framework_id = framework_id.clone();
                 return Ok(Subscribed { link, first, event, framework_id });
             }
             _ => "an event came before SUBSCRIBED".to_owned(),
         },
-        Received::Error(message) => return Err(refused(message)),
-        Received::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        Received::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        DecodedEvent::Error(message) => return Err(refused(message)),
+        DecodedEvent::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
+        DecodedEvent::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
@@ -67,7 +67,7 @@ pub(crate) struct Connection {
     pub(crate) subscription: Subscription,
     pub(crate) backoff: Backoff,
     pub(crate) commands: mpsc::Receiver<Command<Api>>,
-    pub(crate) events: mpsc::Sender<Result<Event, Ended>>,
+    pub(crate) events: mpsc::Sender<Result<Event, SubscriptionEnd>>,
 }
 
 impl Connection {
@@ -118,27 +118,27 @@ impl Connection {
                 () = self.events.closed() => return SessionEnd::Unwanted,
             };
             match step {
-                Ok(Step::Event(event)) => match Received::from_wire(event) {
-                    Received::Event(event) => {
+                Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
+                    DecodedEvent::Event(event) => {
                         if let Some(over) = self.forward(event) {
                             return over;
                         }
                     }
-                    Received::Error(message) => {
-                        return SessionEnd::Ended(Ended::Error {
+                    DecodedEvent::Error(message) => {
+                        return SessionEnd::Ended(SubscriptionEnd::Error {
                             server: ServerKind::Master,
                             message,
                         });
                     }
-                    Received::Heartbeat | Received::Unintelligible => {}
+                    DecodedEvent::Heartbeat | DecodedEvent::Unintelligible => {}
                 },
                 Ok(Step::Answered { note: Note::Teardown, accepted: true }) => {
-                    return SessionEnd::Ended(Ended::TornDown);
+                    return SessionEnd::Ended(SubscriptionEnd::TornDown);
                 }
                 Ok(Step::Answered { note, accepted: true }) => self.subscription.changed(note),
                 Ok(Step::Answered { accepted: false, .. }) => {}
-                Err(Broken::Lost(reason)) => return SessionEnd::Lost(reason),
-                Err(Broken::Fatal(error)) => {
+                Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
+                Err(LinkError::Fatal(error)) => {
                     return match error.fatal_reason() {
                         Some(ended) => SessionEnd::Ended(ended),
                         None => SessionEnd::Lost(error.to_string()),
@@ -173,7 +173,7 @@ impl Connection {
     }
 
     /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.
-    async fn reconnect(&mut self) -> Option<Result<Subscribed, Ended>> {
+    async fn reconnect(&mut self) -> Option<Result<Subscribed, SubscriptionEnd>> {
         let mut finder = self.finder.clone();
         finder.lost();
         let subscription = self.subscription.clone();

@@ -58,7 +58,7 @@ pub enum Event {
 /// A decoded event from the master. The application receives only the contents of the `Event` variant; the SDK handles
 /// the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
-pub(crate) enum Received {
+pub(crate) enum DecodedEvent {
     Event(Event),
     Heartbeat,
     /// The master sent an ERROR event with this message, which ends the subscription.
@@ -67,15 +67,17 @@ pub(crate) enum Received {
     Unintelligible,
 }
 
-impl Received {
+impl DecodedEvent {
     pub(crate) fn from_wire(event: scheduler::Event) -> Self {
         use scheduler::event::Type;
         let kind = event.r#type.and_then(|number| Type::try_from(number).ok());
         let received = match kind {
-            Some(Type::Heartbeat) => return Received::Heartbeat,
+            Some(Type::Heartbeat) => return DecodedEvent::Heartbeat,
             Some(Type::Error) => {
                 let message = event.error.map(|error| error.message);
-                return Received::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
+                return DecodedEvent::Error(
+                    message.unwrap_or_else(|| "no reason given".to_owned()),
+                );
             }
             Some(Type::Subscribed) => event.subscribed.map(|subscribed| Event::Subscribed {
                 framework_id: subscribed.framework_id,
@@ -105,7 +107,7 @@ impl Received {
             }),
             Some(Type::Unknown) | None => None,
         };
-        received.map_or(Received::Unintelligible, Received::Event)
+        received.map_or(DecodedEvent::Unintelligible, DecodedEvent::Event)
     }
 }
 
@@ -119,9 +121,9 @@ mod tests {
             r#type: Some(scheduler::event::Type::Offers as i32),
             ..Default::default()
         };
-        assert!(matches!(Received::from_wire(event), Received::Unintelligible));
+        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
         let event = scheduler::Event { r#type: Some(4711), ..Default::default() };
-        assert!(matches!(Received::from_wire(event), Received::Unintelligible));
+        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
     }
 
     #[test]
@@ -130,6 +132,6 @@ mod tests {
             r#type: Some(scheduler::event::Type::Error as i32),
             ..Default::default()
         };
-        assert!(matches!(Received::from_wire(event), Received::Error(_)));
+        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Error(_)));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::error::{CallError, Ended, ServerKind};
+use crate::error::{CallError, ServerKind, SubscriptionEnd};
 use crate::scheduler::Acknowledgement;
 use crate::scheduler::calls::{Calls, acknowledgement, operation_acknowledgement, reconciliation};
 use crate::scheduler::event::Event;
@@ -17,7 +17,7 @@ use crate::v1::scheduler::Call;
 /// waits for the framework's failover timeout before it ends the tasks.
 #[derive(Debug)]
 pub struct Events {
-    queue: mpsc::Receiver<Result<Event, Ended>>,
+    queue: mpsc::Receiver<Result<Event, SubscriptionEnd>>,
     calls: Calls,
     acknowledgement: Acknowledgement,
     /// The pending automatic acknowledgement of the last returned update.
@@ -25,25 +25,26 @@ pub struct Events {
     reconciliation: Option<Reconciliation>,
     /// True if reconciliation is complete but `Reconciled` has not been returned yet.
     reconciled: bool,
-    implicit: Option<Implicit>,
-    ended: Option<Ended>,
+    implicit: Option<ImplicitReconciliation>,
+    ended: Option<SubscriptionEnd>,
 }
 
 /// The schedule of implicit reconciliation, a periodic request for the state of all the framework's tasks.
 #[derive(Debug)]
-struct Implicit {
+struct ImplicitReconciliation {
     every: Duration,
     due: Instant,
 }
 
 impl Events {
     pub(crate) fn new(
-        queue: mpsc::Receiver<Result<Event, Ended>>,
+        queue: mpsc::Receiver<Result<Event, SubscriptionEnd>>,
         calls: Calls,
         acknowledgement: Acknowledgement,
         implicit: Option<Duration>,
     ) -> Self {
-        let implicit = implicit.map(|every| Implicit { every, due: Instant::now() + every });
+        let implicit =
+            implicit.map(|every| ImplicitReconciliation { every, due: Instant::now() + every });
         Events {
             queue,
             calls,
@@ -60,9 +61,9 @@ impl Events {
     /// update. Cancel-safe: dropping the future loses no event and no acknowledgement.
     ///
     /// # Errors
-    /// Returns [`Ended`] if the subscription has ended permanently. Every later call returns the
+    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently. Every later call returns the
     /// same error.
-    pub async fn next(&mut self) -> Result<Event, Ended> {
+    pub async fn next(&mut self) -> Result<Event, SubscriptionEnd> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
@@ -83,7 +84,7 @@ impl Events {
                 next = self.queue.recv() => {
                     // The queue closes without a final error only if the runtime drops the
                     // connection task.
-                    let next = next.unwrap_or_else(|| Err(Ended::Protocol {
+                    let next = next.unwrap_or_else(|| Err(SubscriptionEnd::Protocol {
                         server: ServerKind::Master,
                         problem: "the runtime dropped the connection task".to_owned(),
                     }));
@@ -152,7 +153,7 @@ impl Events {
         }
     }
 
-    fn observe(&mut self, next: &Result<Event, Ended>) {
+    fn observe(&mut self, next: &Result<Event, SubscriptionEnd>) {
         let automatic = self.acknowledgement == Acknowledgement::Automatic;
         match next {
             Ok(Event::Update(status)) => {

@@ -72,7 +72,7 @@ pub struct Scheduler {
     offer_constraints: Option<OfferConstraints>,
     acknowledgement: Acknowledgement,
     implicit_reconciliation: Option<Duration>,
-    patience: Duration,
+    start_timeout: Duration,
     backoff: Backoff,
     event_queue: usize,
 }
@@ -110,7 +110,7 @@ impl Scheduler {
             offer_constraints: None,
             acknowledgement: Acknowledgement::default(),
             implicit_reconciliation: None,
-            patience: Duration::ZERO,
+            start_timeout: Duration::ZERO,
             backoff: Backoff::new(Duration::from_millis(5), Duration::from_secs(10)),
             event_queue: EVENT_QUEUE,
         }
@@ -157,8 +157,8 @@ impl Scheduler {
 
     /// Sets how long [`start`](Self::start) retries while no master is reachable and ready. The
     /// default is a single attempt.
-    pub fn patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn start_timeout(mut self, start_timeout: Duration) -> Self {
+        self.start_timeout = start_timeout;
         self
     }
 
@@ -181,13 +181,13 @@ impl Scheduler {
     /// # Errors
     /// Returns a [`ConnectError`] if the master's address is invalid, or if the master is
     /// unreachable or refuses the subscription. Temporary errors are retried first; see
-    /// [`patience`](Self::patience).
+    /// [`start_timeout`](Self::start_timeout).
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
         let mut finder = Finder::new(detector.with_identity(self.identity), self.transport);
         let subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.start_timeout;
         let mut backoff = self.backoff.clone();
         let subscribed = loop {
             match connection::subscribe(&mut finder, &subscription).await {

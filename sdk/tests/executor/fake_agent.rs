@@ -38,10 +38,10 @@ pub struct Session {
 
 enum Events {
     Grpc(mpsc::Sender<Result<ConnectResponse, Status>>),
-    Http { records: mpsc::Sender<Event>, unanswered: Unanswered },
+    Http { records: mpsc::Sender<Event>, unanswered: PendingReplies },
 }
 
-type Unanswered = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
+type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 
 #[derive(Clone)]
 struct Service {
@@ -55,7 +55,7 @@ struct Service {
 #[derive(Clone)]
 struct Stream {
     calls: mpsc::Sender<(u64, Call)>,
-    unanswered: Unanswered,
+    unanswered: PendingReplies,
 }
 
 #[tonic::async_trait]
@@ -96,7 +96,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     }
     let (calls, receiver) = mpsc::channel(64);
     let (records, stream_of_records) = mpsc::channel(64);
-    let unanswered = Unanswered::default();
+    let unanswered = PendingReplies::default();
     let stream = Stream { calls, unanswered: unanswered.clone() };
     let authorization = headers.get("authorization");
     let authorization = authorization.map(|value| value.to_str().expect("text").to_owned());

@@ -7,8 +7,8 @@ use std::time::Duration;
 use mezzo_sdk::v1::executor::{Event as WireEvent, call, event};
 use mezzo_sdk::v1::{self, TaskState, task_status::Source};
 use mezzo_sdk::{
-    CallError, ConnectError, Ended, Environment, Executor, ExecutorCalls, ExecutorEvent,
-    ExecutorEvents, ServerKind, Transport, task_status,
+    CallError, ConnectError, Environment, Executor, ExecutorCalls, ExecutorEvent, ExecutorEvents,
+    ServerKind, SubscriptionEnd, Transport, task_status,
 };
 
 use crate::fake_agent::{FakeAgent, Session};
@@ -188,7 +188,7 @@ async fn shuts_down_after_recovery_timeout() {
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
         assert_eq!(events.next().await, Ok(ExecutorEvent::Shutdown));
         let reason = "the agent did not return within 0 s".to_owned();
-        assert_eq!(events.next().await, Err(Ended::Shutdown { reason }));
+        assert_eq!(events.next().await, Err(SubscriptionEnd::Shutdown { reason }));
     }
 }
 
@@ -203,7 +203,7 @@ async fn emits_shutdown_only_once() {
         // Updates are still delivered after `Shutdown`.
         update(&calls, &mut session, status("a", TaskState::TaskKilled)).await;
         drop(session);
-        assert!(matches!(events.next().await, Err(Ended::Shutdown { .. })));
+        assert!(matches!(events.next().await, Err(SubscriptionEnd::Shutdown { .. })));
     }
 }
 
@@ -231,7 +231,7 @@ async fn forwards_kills_messages_and_errors() {
         let error = Some(event::Error { message: "broken".to_owned() });
         session.event(event::Type::Error, WireEvent { error, ..Default::default() }).await;
         let message = "broken".to_owned();
-        let ended = Ended::Error { server: ServerKind::Agent, message };
+        let ended = SubscriptionEnd::Error { server: ServerKind::Agent, message };
         assert_eq!(events.next().await, Err(ended));
     }
 }

@@ -15,17 +15,17 @@ use prost::Message;
 use tokio::net::TcpListener;
 
 /// The encoded calls, in order of arrival.
-type Asked = Arc<Mutex<Vec<Bytes>>>;
+type RecordedCalls = Arc<Mutex<Vec<Bytes>>>;
 
 /// Answers every call with the same body.
-async fn start(answer: Vec<u8>) -> (String, Asked) {
-    let asked = Asked::default();
+async fn start(answer: Vec<u8>) -> (String, RecordedCalls) {
+    let asked = RecordedCalls::default();
     let state = (asked.clone(), Bytes::from(answer));
     let app = axum::Router::new().route("/api/v1", axum::routing::post(post)).with_state(state);
     (serve(app).await, asked)
 }
 
-async fn post(State((asked, answer)): State<(Asked, Bytes)>, call: Bytes) -> Response {
+async fn post(State((asked, answer)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
     asked.lock().unwrap().push(call);
     answer.into_response()
 }

@@ -36,19 +36,19 @@ pub struct Session {
 
 enum Calls {
     Grpc(Streaming<ConnectRequest>),
-    Http(mpsc::Receiver<Posted>),
+    Http(mpsc::Receiver<PostedCall>),
 }
 
 enum Events {
     Grpc(mpsc::Sender<Result<ConnectResponse, Status>>),
-    Http { records: mpsc::Sender<Event>, unanswered: Unanswered },
+    Http { records: mpsc::Sender<Event>, unanswered: PendingReplies },
 }
 
 /// Reply channels of pending POSTs, by sequence number.
-type Unanswered = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
+type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 
 /// A call over HTTP.
-struct Posted {
+struct PostedCall {
     sequence: u64,
     call: Call,
 }
@@ -62,8 +62,8 @@ struct Service {
 
 #[derive(Clone)]
 struct Stream {
-    calls: mpsc::Sender<Posted>,
-    unanswered: Unanswered,
+    calls: mpsc::Sender<PostedCall>,
+    unanswered: PendingReplies,
     sequence: Arc<std::sync::atomic::AtomicU64>,
 }
 
@@ -100,7 +100,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     assert!(headers.get("mesos-stream-id").is_none());
     let (calls, posted) = mpsc::channel(64);
     let (records, stream_of_records) = mpsc::channel(64);
-    let unanswered = Unanswered::default();
+    let unanswered = PendingReplies::default();
     let stream = Stream {
         calls,
         unanswered: unanswered.clone(),
@@ -133,7 +133,7 @@ impl Stream {
     async fn ask(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
         self.unanswered.lock().unwrap().insert(sequence, sender);
-        let posted = self.calls.send(Posted { sequence, call }).await;
+        let posted = self.calls.send(PostedCall { sequence, call }).await;
         match (posted, answer.await) {
             (Ok(()), Ok(answer)) => answer,
             _ => std::future::pending().await,

@@ -10,8 +10,8 @@ use std::time::Duration;
 use mezzo_sdk::v1::scheduler::{Event as WireEvent, call, event};
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{
-    Acknowledgement, CallError, Calls, ConnectError, Ended, Event, Events, Framework, Scheduler,
-    ServerKind, Transport,
+    Acknowledgement, CallError, Calls, ConnectError, Event, Events, Framework, Scheduler,
+    ServerKind, SubscriptionEnd, Transport,
 };
 
 use crate::fake_master::{FakeMaster, Session, start_pointing_to};
@@ -32,7 +32,7 @@ async fn subscribe(master: &mut FakeMaster, scheduler: Scheduler) -> (Calls, Eve
     (calls, events, session)
 }
 
-fn update(event: Result<Event, Ended>) -> v1::TaskStatus {
+fn update(event: Result<Event, SubscriptionEnd>) -> v1::TaskStatus {
     match event.expect("an event") {
         Event::Update(status) => status,
         other => panic!("not an update: {other:?}"),
@@ -98,7 +98,8 @@ async fn retries_until_master_starts() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address");
         drop(listener);
-        let patient = scheduler(&address.to_string(), transport).patience(Duration::from_secs(60));
+        let patient =
+            scheduler(&address.to_string(), transport).start_timeout(Duration::from_secs(60));
         let (subscribing, connected) = tokio::join!(patient.start(), async {
             let mut master = FakeMaster::start_at(address).await;
             master.accept_subscription("framework-1").await
@@ -299,7 +300,10 @@ async fn error_event_ends_subscription() {
             .event(event::Type::Error, WireEvent { error: Some(error), ..Default::default() })
             .await;
         let message = "framework failed over".to_owned();
-        assert_eq!(events.next().await, Err(Ended::Error { server: ServerKind::Master, message }));
+        assert_eq!(
+            events.next().await,
+            Err(SubscriptionEnd::Error { server: ServerKind::Master, message })
+        );
         assert_eq!(calls.revive(Vec::new()).await, Err(CallError::Ended { call: "REVIVE" }));
     }
 }
@@ -312,7 +316,7 @@ async fn teardown_ends_the_events() {
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
         let (torn_down, _) = tokio::join!(calls.teardown(), session.expect(call::Type::Teardown));
         torn_down.expect("taken");
-        assert_eq!(events.next().await, Err(Ended::TornDown));
+        assert_eq!(events.next().await, Err(SubscriptionEnd::TornDown));
         assert!(session.try_next_call().await.is_none(), "the stream is closed");
     }
 }

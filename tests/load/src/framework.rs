@@ -72,7 +72,7 @@ async fn launch(arguments: Arguments) -> Result<()> {
     }
     let scheduler = Scheduler::new(&arguments.master, framework)
         .acknowledgement(Acknowledgement::Manual)
-        .patience(Duration::from_secs(120))
+        .start_timeout(Duration::from_secs(120))
         .backoff(Duration::from_millis(20), Duration::from_millis(200));
     let (calls, events) = scheduler.start().await.context("cannot subscribe the framework")?;
     let framework = calls.framework_id().value.clone();

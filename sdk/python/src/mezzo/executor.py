@@ -21,7 +21,7 @@ _PATH = "/api/v1/executor"
 _FIRST_PAUSE_S = 0.05
 
 #: Time to retry the first subscription. The agent may be busy with other executors.
-_PATIENCE_S = 15.0
+_START_TIMEOUT_S = 15.0
 
 #: Maximum number of unacknowledged updates. A normal backlog is far smaller, because an agent
 #: acknowledges an update as soon as it is on disk.
@@ -147,7 +147,7 @@ class ExecutorDriver(Driver):
             connection.close()
 
     def _loop(self) -> None:
-        deadline = time.monotonic() + _PATIENCE_S
+        deadline = time.monotonic() + _START_TIMEOUT_S
         try:
             while not self._stopping.is_set():
                 connection = self._retry(self._subscribe, self._backoff, deadline)
