@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: runs the benchmarks, stores their results and generates the results page.
 //!
-//! `docs/benchmarks.jsonl` holds the latest result of each benchmark. `docs/benchmarks.md` is generated from it.
+//! `docs/development/benchmarks.jsonl` holds the latest result of each benchmark. `benchmarks.md` beside it is
+//! generated from it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,8 +14,8 @@ use serde_json::Value;
 
 use crate::{cargo, host};
 
-const KEPT: &str = "docs/benchmarks.jsonl";
-const PAGE: &str = "docs/benchmarks.md";
+const KEPT: &str = "docs/development/benchmarks.jsonl";
+const PAGE: &str = "docs/development/benchmarks.md";
 
 /// The package of the benchmarks, and the packages of the programs that they start.
 const BENCHES: &str = "mezzo-benches";
@@ -27,7 +28,7 @@ const STANDALONE: [&str; 2] = ["allocator", "log"];
 pub struct Options {
     /// Benchmarks to run [default: all]
     names: Vec<String>,
-    /// Run fewer rounds and do not update docs/benchmarks.md
+    /// Run fewer rounds and do not update docs/development/benchmarks.md
     #[arg(long)]
     quick: bool,
     /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it

@@ -56,11 +56,12 @@ enum Command {
     Demo,
     /// Run all checks and tests of CI (needs root)
     Test {
-        /// Also run the virtual machine suite (docs/vm.md) and ten times as many outages (docs/outages.md)
+        /// Also run the virtual machine suite (docs/development/vm.md) and ten times as many outages
+        /// (docs/development/outages.md)
         #[arg(long)]
         full: bool,
     },
-    /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/vm.md)
+    /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/development/vm.md)
     Vm {
         /// Command to run in the current directory instead of the test suite
         #[arg(last = true, value_name = "COMMAND")]
@@ -72,7 +73,7 @@ enum Command {
     Fix,
     /// Check the dependency rules between crates
     Law,
-    /// Run the deterministic simulation (docs/simulation.md)
+    /// Run the deterministic simulation (docs/development/simulation.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=2))]
@@ -90,9 +91,9 @@ enum Command {
         #[arg(long, conflicts_with = "count")]
         trace: bool,
     },
-    /// Repeatedly kill the processes of a cluster under load (needs root; docs/kills.md)
+    /// Repeatedly kill the processes of a cluster under load (needs root; docs/development/kills.md)
     Kills(kills::Options),
-    /// Inject process, network and disk faults into three masters under load (needs root; docs/outages.md)
+    /// Inject process, network and disk faults into three masters under load (needs root; docs/development/outages.md)
     Outages(outages::Options),
     /// Build the eBPF object that ordinary builds embed
     BuildEbpf {
@@ -104,7 +105,7 @@ enum Command {
     Docs(docs::Options),
     /// Build the Debian package
     Dist(dist::Options),
-    /// Run benchmarks and write docs/benchmarks.md
+    /// Run benchmarks and write docs/development/benchmarks.md
     Bench(bench::Options),
 }
 

@@ -1,4 +1,4 @@
-//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/performance.md` explains the
+//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/development/performance.md` explains the
 //! method.
 //!
 //! - `round`: the workload and its measurements.

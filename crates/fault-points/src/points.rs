@@ -177,7 +177,7 @@ mod tests {
     }
     #[test]
     fn docs_list_the_same_points() {
-        let page = include_str!("../../../docs/kills.md");
+        let page = include_str!("../../../docs/development/kills.md");
         let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
         let points = POINTS.iter().map(|point| format!("| `{}` | {} |", point.name, point.when));
         assert_eq!(rows, points.collect::<Vec<_>>());

@@ -20,7 +20,7 @@
 //! | `invariants` | One checker for each invariant of the design |
 //! | `trace` | The event trace of a run |
 //!
-//! `docs/simulation.md` explains how to run, replay and extend the simulation.
+//! `docs/development/simulation.md` explains how to run, replay and extend the simulation.
 
 mod agent;
 #[expect(dead_code, reason = "simulated disks never stay full, so no effect is released early")]
