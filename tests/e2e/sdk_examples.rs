@@ -187,3 +187,15 @@ fn executor_runs_tasks_over_grpc() {
 fn executor_runs_tasks_over_http() {
     sleepers(&Cluster::start(Options::default()).expect("the cluster should start"), "http");
 }
+
+#[test]
+fn documented_executor_command_finishes_its_tasks() {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let page = include_str!("../../docs/executors.md").replace("127.0.0.1:5050", cluster.address());
+    let arguments = page
+        .lines()
+        .find_map(|line| line.strip_prefix("    cargo run -p mezzo-sdk --example executor "))
+        .expect("the page should run the example");
+    let out = example("executor", &Vec::from_iter(arguments.split(' ')));
+    assert_eq!(out.matches("TASK_FINISHED").count(), 2, "{out}");
+}
