@@ -4,12 +4,16 @@
 //!
 //! - `tutorial`: runs the commands of `docs/get-started.md`.
 //! - `samples`: runs the commands of the README and of some guides.
+//! - `guides`: runs the commands of the guides that can share one cluster.
+//! - `command_lines`: checks the subcommands and flags of every `mezzo` command on the pages.
 //! - `alerts`: checks the alert rules with promtool.
 //! - `reference`: generates the reference pages from the code.
 //! - `metrics`: generates the list of metrics and checks it against the tutorial's cluster.
 //! - `links`: checks links and anchors in the built site.
 
 mod alerts;
+mod command_lines;
+mod guides;
 mod links;
 mod metrics;
 mod reference;
@@ -59,7 +63,7 @@ pub fn build(binaries: &Path) -> Result<()> {
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
-    let generated = generate(binaries)?;
+    let generated = generate(binaries, &pages)?;
     alerts::check(&read_source("docs/alerts.md")?).context("cannot verify docs/alerts.md")?;
 
     let directory = cargo::target()?.join("docs");
@@ -86,13 +90,16 @@ pub fn build(binaries: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Generates the text to append to each reference page. As root, also runs the commands in the tutorial and the guides.
-fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
+/// Generates the text to append to each reference page, and checks the `mezzo` commands on the `listed` pages. As root,
+/// also runs the commands in the tutorial and the guides.
+fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, String>> {
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
     let metrics = format!("\n## Master\n{}\n## Agent\n{}", master.table(), agent.table());
     check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
+    let commands = reference::commands(&binaries.join("mezzo"), &[])?;
+    command_lines::check(&commands, listed)?;
     let pages = [
-        ("commands", reference::commands(&binaries.join("mezzo"), &[])?),
+        ("commands", commands),
         ("calls", reference::calls()?),
         ("reasons", reference::reasons()?),
         ("permissions", reference::permissions()?),

@@ -127,6 +127,7 @@ const TO_TEST: &[Package] = &[
 
 const TUTORIAL: &[Package] = &[
     Package { package: "curl", reason: "calls the sample server", present: || on_path("curl") },
+    Package { package: "jq", reason: "reads JSON in the samples", present: || on_path("jq") },
     Package {
         package: "python3",
         reason: "runs the sample server",

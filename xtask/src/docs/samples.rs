@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::read_source;
 use super::tutorial::{Cluster, Step, command, in_network_namespace};
+use super::{guides, read_source};
 use crate::registry;
 
 /// Pages and headings of the sections whose commands run against `mezzo dev`.
@@ -41,6 +41,9 @@ pub fn run(binaries: &Path) -> Result<()> {
         })
         .with_context(|| format!("the commands in {page} failed"))?;
     }
+    in_network_namespace(binaries, || guides::run(binaries))?;
+    in_network_namespace(binaries, || guides::rate_limits(binaries))
+        .context("the sample in docs/rate-limits.md failed")?;
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
     // Download the image registry's program before entering the network namespace, which has no access to the network.
@@ -96,7 +99,7 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
 }
 
 /// Returns the indented lines between `heading` and the next heading, at least one. A backslash joins two lines.
-fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
+pub(super) fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
     let page = page.replace("\\\n", "");
     let section = page.lines().skip_while(|line| *line != heading).skip(1);
     let section = section.take_while(|line| !line.starts_with('#'));
@@ -104,7 +107,7 @@ fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
         Vec::from_iter(section.filter_map(|line| line.strip_prefix("    ")).map(str::to_owned));
     ensure!(
         !commands.is_empty(),
-        "no commands below `{heading}`; update xtask/src/docs/samples.rs"
+        "no commands below `{heading}`; update the list of sections in xtask/src/docs"
     );
     Ok(commands)
 }

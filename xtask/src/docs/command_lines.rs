@@ -1,0 +1,98 @@
+//! Checks that the `mezzo` commands in the documentation use only subcommands and flags that `--help` lists.
+//!
+//! This check also covers the commands that cannot run unattended, and the commands inside sentences.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::read_source;
+
+/// Checks the commands on `pages` against `reference`, the text that [`super::reference::commands`] generates.
+///
+/// # Errors
+/// When commands have unknown subcommands or flags. The error lists all of them.
+pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
+    let mut invalid = Vec::new();
+    for page in pages {
+        let text = read_source(page)?.replace("\\\n", "");
+        for arguments in find(&text) {
+            if let Err(error) = check_arguments(reference, &arguments) {
+                invalid.push(format!("{}: {error}", page.display()));
+            }
+        }
+    }
+    ensure!(invalid.is_empty(), "invalid commands:\n  {}", invalid.join("\n  "));
+    Ok(())
+}
+
+/// Returns the arguments of each `mezzo` command that begins a line, a code span, a command substitution or a stage of
+/// a pipeline. The arguments end before a comment or the command of a task.
+fn find(text: &str) -> Vec<Vec<&str>> {
+    let commands = text.split(['\n', '`', '(', ')', '|']).filter_map(|piece| {
+        let mut words = piece.split_whitespace().skip_while(|word| matches!(*word, "$" | "sudo"));
+        (words.next()? == "mezzo")
+            .then(|| Vec::from_iter(words.take_while(|word| !matches!(*word, "--" | "#"))))
+    });
+    commands.collect()
+}
+
+fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
+    let mut command = "mezzo".to_owned();
+    let mut help = help_of(reference, &command).context("the reference has no section `mezzo`")?;
+    let mut may_be_value = false;
+    for word in arguments {
+        // A synopsis puts optional flags in brackets.
+        let word = word.trim_matches(['[', ']']);
+        let subcommand = format!("{command} {word}");
+        if word.starts_with('-') && word != "-" {
+            let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
+            ensure!(has_flag(help, flag), "`{command}` has no flag `{flag}`");
+        } else if let Some(found) = help_of(reference, &subcommand) {
+            (command, help) = (subcommand, found);
+        } else if !may_be_value && word.starts_with(|c: char| c.is_ascii_lowercase()) {
+            ensure!(!help.contains("\nCommands:\n"), "`{command}` has no subcommand `{word}`");
+        }
+        may_be_value = word.starts_with('-') && !word.contains('=');
+    }
+    Ok(())
+}
+
+/// Returns the `--help` of a command such as `mezzo log backup`.
+fn help_of<'a>(reference: &'a str, command: &str) -> Option<&'a str> {
+    reference.split("\n## ").find_map(|section| section.strip_prefix(command)?.strip_prefix('\n'))
+}
+
+/// Returns whether `help` defines `flag`. A flag that only occurs in a description does not count.
+fn has_flag(help: &str, flag: &str) -> bool {
+    let definitions =
+        help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+    definitions.flat_map(|line| line.split([' ', ',', '['])).any(|word| word == flag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REFERENCE: &str = "\n## mezzo\n\nCommands:\n  logs\n      --output <FORMAT>\n\
+                             \n## mezzo logs\n  -f, --follow\n          --other is similar\n";
+
+    #[test]
+    fn finds_commands_in_blocks_and_sentences() {
+        let text = "    $ mezzo run -d -- ls -l\nRun `sudo mezzo ps` here.\n    mezzo top # -x\n";
+        assert_eq!(find(text), [vec!["run", "-d"], vec!["ps"], vec!["top"]]);
+    }
+
+    #[test]
+    fn accepts_known_subcommands_and_flags() {
+        check_arguments(REFERENCE, &["--output", "json", "logs", "-f", "[--follow]", "web"])
+            .unwrap();
+    }
+
+    #[test]
+    fn rejects_unknown_subcommands_and_flags() {
+        check_arguments(REFERENCE, &["log"]).unwrap_err();
+        check_arguments(REFERENCE, &["logs", "--fol"]).unwrap_err();
+        check_arguments(REFERENCE, &["logs", "--other"]).unwrap_err();
+    }
+}
