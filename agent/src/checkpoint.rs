@@ -97,11 +97,11 @@ fn holds_sandboxes(work_dir: &Path) -> bool {
 
 /// The store of an agent's records.
 #[derive(Clone, Debug)]
-pub(crate) struct Records {
+pub(crate) struct CheckpointStore {
     store: Store,
 }
 
-impl Records {
+impl CheckpointStore {
     /// Opens `<work_dir>/meta`. Blocks for as long as replaying its log takes.
     pub(crate) fn open(work_dir: &Path) -> Result<Self, CheckpointError> {
         let path = store_path(work_dir);
@@ -113,7 +113,7 @@ impl Records {
         }
         let store = Store::open(&path, &layout())
             .map_err(|source| CheckpointError::Open { path, source })?;
-        Ok(Records { store })
+        Ok(CheckpointStore { store })
     }
 
     /// Loads all records.
@@ -317,7 +317,7 @@ mod tests {
         let resources = ResourcesRecord { configured: total.clone(), total };
         let (uuid, other) = (mezzo_types::Uuid16([1; 16]), mezzo_types::Uuid16([2; 16]));
         {
-            let records = Records::open(work.path()).unwrap();
+            let records = CheckpointStore::open(work.path()).unwrap();
             let mut batch = Batch::new();
             add(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
             add(&mut batch, Change::PutLastLaunch(position));
@@ -352,7 +352,7 @@ mod tests {
             add(&mut batch, Change::DeleteOperation(other));
             records.write(batch, |_| {}).unwrap();
         }
-        let found = Records::open(work.path()).unwrap().load().unwrap();
+        let found = CheckpointStore::open(work.path()).unwrap().load().unwrap();
         assert_eq!(found.identity, Some(identity));
         assert_eq!(found.last_launch, position);
         assert_eq!(found.tasks, [task]);
@@ -370,17 +370,17 @@ mod tests {
     fn rejects_sandboxes_without_records() {
         let work = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(work.path().join("slaves/lost+found")).unwrap();
-        drop(Records::open(work.path()).unwrap());
+        drop(CheckpointStore::open(work.path()).unwrap());
         std::fs::remove_dir_all(store_path(work.path())).unwrap();
         std::fs::create_dir(work.path().join("slaves/S0")).unwrap();
-        let error = Records::open(work.path()).unwrap_err();
+        let error = CheckpointStore::open(work.path()).unwrap_err();
         assert!(matches!(error, CheckpointError::Missing { .. }), "{error}");
     }
 
     #[test]
     fn corrupt_resources_record_is_fatal() {
         let work = tempfile::tempdir().unwrap();
-        let records = Records::open(work.path()).unwrap();
+        let records = CheckpointStore::open(work.path()).unwrap();
         let damaged = Batch::new().put(AGENT, RESOURCES, vec![0xff; 3]);
         records.write(damaged, |_| {}).unwrap();
         assert!(matches!(records.load(), Err(CheckpointError::Resources(_))));
@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn damaged_records_are_counted() {
         let work = tempfile::tempdir().unwrap();
-        let records = Records::open(work.path()).unwrap();
+        let records = CheckpointStore::open(work.path()).unwrap();
         let damaged = Batch::new().put(TASKS, b"f\0t".to_vec(), vec![0xff; 3]);
         records.write(damaged, |_| {}).unwrap();
         assert_eq!(records.load().unwrap().unreadable, 1);

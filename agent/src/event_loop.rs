@@ -24,7 +24,7 @@ use mezzo_telemetry::Heartbeat;
 use mezzo_types::{ContainerId, Position, Resources};
 use tokio::sync::{mpsc, watch};
 
-use crate::checkpoint::{self, Records};
+use crate::checkpoint::{self, CheckpointStore};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
@@ -81,7 +81,7 @@ pub(crate) enum LoopError {
 pub(crate) struct Agent {
     pub(crate) core: Core,
     pub(crate) clock: Clock,
-    pub(crate) records: Records,
+    pub(crate) records: CheckpointStore,
     pub(crate) containers: Containerizer,
     pub(crate) view: View,
     pub(crate) statistics: watch::Sender<Statistics>,
@@ -111,19 +111,19 @@ enum Action {
 
 /// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
 #[derive(Debug, Default)]
-struct Synced {
+struct SyncProgress {
     position: Position,
     failed: Option<WriteError>,
 }
 
-struct Running {
+struct EventLoop {
     agent: Agent,
     outbox: Outbox<Action>,
     /// Position of the latest checkpoint write, which equals the number of `Persist` effects so far.
     position: Position,
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
-    synced: watch::Sender<Synced>,
+    synced: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     short: bool,
     /// True if a kill (a `Signal` or `Destroy` effect) may be waiting in the outbox for a checkpoint write.
@@ -146,8 +146,8 @@ impl Agent {
         mut heartbeat: Heartbeat,
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<Outcome, LoopError> {
-        let (synced, mut syncs) = watch::channel(Synced::default());
-        let mut running = Running {
+        let (synced, mut syncs) = watch::channel(SyncProgress::default());
+        let mut running = EventLoop {
             agent: self,
             outbox: Outbox::default(),
             position: Position::NONE,
@@ -251,7 +251,7 @@ async fn sleep_until(clock: Clock, mono_ns: Option<u64>) {
     }
 }
 
-impl Running {
+impl EventLoop {
     fn input(&mut self, input: Input) {
         let now = self.agent.clock.now();
         self.agent.core.handle(now, input);
@@ -313,7 +313,7 @@ impl Running {
         self.input(Input::Container(event));
     }
 
-    fn take_sync(&mut self, syncs: &mut watch::Receiver<Synced>) -> Result<(), LoopError> {
+    fn take_sync(&mut self, syncs: &mut watch::Receiver<SyncProgress>) -> Result<(), LoopError> {
         let mut failed = None;
         let position = syncs.borrow_and_update().position;
         self.synced.send_if_modified(|synced| {

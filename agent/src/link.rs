@@ -24,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
+use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 use crate::link::dial::dial;
 use crate::link::local_masters::{LocalMasters, is_own};
 
@@ -86,7 +86,7 @@ pub(crate) enum LinkEvent {
 /// The event loop's handle for sending messages on one stream to the master. Dropping it closes the stream.
 #[derive(Debug)]
 pub(crate) struct LinkHandle {
-    outgoing: mpsc::Sender<Waiting<AgentToMaster>>,
+    outgoing: mpsc::Sender<QueuedMessage<AgentToMaster>>,
     memory: WaitingMemory,
     _closed: oneshot::Sender<()>,
 }
@@ -97,14 +97,14 @@ pub(crate) struct LinkHandle {
     "the master is not reading the agent's messages: the send queue is full ({OUTGOING_MAX} \
      messages)"
 )]
-pub(crate) struct Congested;
+pub(crate) struct LinkCongested;
 
 impl LinkHandle {
     pub(crate) fn send<'a>(
         &self,
         message: AgentToMaster,
         principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
-    ) -> Result<(), Congested> {
+    ) -> Result<(), LinkCongested> {
         let message = match &message.message {
             Some(agent_to_master::Message::ExecutorMessage(of_executor)) => {
                 let framework = FrameworkId::from(of_executor.framework_id.as_str());
@@ -121,11 +121,11 @@ impl LinkHandle {
                 };
                 message
             }
-            _ => Waiting::uncounted(message),
+            _ => QueuedMessage::uncounted(message),
         };
         match self.outgoing.try_send(message) {
             Ok(()) => Ok(()),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(Congested),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(LinkCongested),
             // The stream has closed, so drop the message. The event loop is about to receive `LinkEvent::Down`.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
@@ -184,10 +184,10 @@ impl Masters {
     }
 
     fn connect_timeout(&self) -> Duration {
-        if self.is_one() { CONNECT_TIMEOUT } else { CONNECT_TIMEOUT_OF_MANY }
+        if self.is_single_address() { CONNECT_TIMEOUT } else { CONNECT_TIMEOUT_OF_MANY }
     }
 
-    fn is_one(&self) -> bool {
+    fn is_single_address(&self) -> bool {
         matches!(self.detector.locator(), Locator::List(addresses) if addresses.len() == 1)
     }
 
@@ -212,7 +212,7 @@ pub(crate) async fn keep(
     host: watch::Sender<String>,
 ) {
     let mut leader_search = masters.detector.leader_search(PAUSES);
-    let mut reports = Reports::new(masters.shown());
+    let mut reports = FailureLog::new(masters.shown());
     let (all, detector) = (local.clone(), masters.detector.clone());
     tokio::spawn(async move { all.protect_all(&detector).await });
     for number in 1.. {
@@ -236,7 +236,7 @@ pub(crate) async fn keep(
             Ok((handle, stream)) => {
                 let began = tokio::time::Instant::now();
                 leader_search.established();
-                reports = Reports::new(masters.shown());
+                reports = FailureLog::new(masters.shown());
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
@@ -251,7 +251,7 @@ pub(crate) async fn keep(
                 leader_search.refused(error.leader());
                 match &error {
                     DialError::Connect { source, .. } if source.is_untrusted_peer() => {
-                        reports.distrusted(&error);
+                        reports.log_untrusted_peer(&error);
                     }
                     DialError::Open { status, .. } if is_refusal(status) => reports.refused(&error),
                     _ if error.leader().is_some() => {
@@ -280,7 +280,7 @@ fn is_unreadable(status: &tonic::Status) -> bool {
 }
 
 /// Deduplicates log messages about connection failures, which would otherwise repeat every two seconds.
-struct Reports {
+struct FailureLog {
     masters: String,
     is_reported: bool,
     is_distrust_reported: bool,
@@ -288,9 +288,14 @@ struct Reports {
     refusal: String,
 }
 
-impl Reports {
+impl FailureLog {
     fn new(masters: String) -> Self {
-        Reports { masters, is_reported: false, is_distrust_reported: false, refusal: String::new() }
+        FailureLog {
+            masters,
+            is_reported: false,
+            is_distrust_reported: false,
+            refusal: String::new(),
+        }
     }
 
     /// Logs that the master does not let this agent join, unless the same error was logged last. This is logged even if
@@ -305,7 +310,7 @@ impl Reports {
 
     /// Logs that an untrusted user owns the port of a local master. This is logged even if another connection failure
     /// was logged before.
-    fn distrusted(&mut self, error: &DialError) {
+    fn log_untrusted_peer(&mut self, error: &DialError) {
         if !std::mem::replace(&mut self.is_distrust_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();
             tracing::error!(
@@ -385,7 +390,7 @@ async fn open(
     let mut client = AgentLinkClient::new(masters.identity.on(channel))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
-    let connecting = client.connect(ReceiverStream::new(messages).map(Waiting::take));
+    let connecting = client.connect(ReceiverStream::new(messages).map(QueuedMessage::take));
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
     let answer = answer.map_err(|_| DialError::Silent { address: address.clone() })?;
     let incoming = answer

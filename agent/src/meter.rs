@@ -18,7 +18,7 @@ use crate::view::View;
 
 /// A running task or executor to measure.
 #[derive(Clone, Debug)]
-pub(crate) struct Metered {
+pub(crate) struct MeterTarget {
     pub(crate) framework: FrameworkId,
     pub(crate) task: TaskId,
     pub(crate) name: String,
@@ -39,7 +39,7 @@ pub(crate) struct Metered {
 /// Resource usage of one task.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
-    pub(crate) of: Metered,
+    pub(crate) of: MeterTarget,
     pub(crate) usage: Usage,
     /// The task's eBPF counters; `None` if eBPF does not track it.
     pub(crate) kernel: Option<accounting::Usage>,
@@ -124,9 +124,9 @@ impl Meter {
         let Some(containers) = &self.containers else { return Default::default() };
         let _turn = self.turn();
         let features = Features::new(containers.features());
-        let (mut kernel, totals) = containers.accounts().survey();
+        let (mut kernel, totals) = containers.accounts().usage_snapshot();
         let tasks = self.view.metered(None).into_iter();
-        let read = |of: Metered| {
+        let read = |of: MeterTarget| {
             let kernel = kernel.remove(&of.container);
             self.reading(containers, of, kernel, &features)
         };
@@ -135,37 +135,38 @@ impl Meter {
     }
 
     /// Measures only the running tasks that match `wanted`.
-    pub(crate) fn some(&self, wanted: impl Fn(&Metered) -> bool) -> Readings {
+    pub(crate) fn measure_matching(&self, wanted: impl Fn(&MeterTarget) -> bool) -> Readings {
         let Some(containers) = &self.containers else { return Readings::default() };
         let _turn = self.turn();
         let features = Features::new(containers.features());
         let tasks = self.view.metered(None).into_iter().filter(wanted);
-        let tasks = self.each(containers, tasks, &features);
+        let tasks = self.measure_each(containers, tasks, &features);
         Readings { tasks, features }
     }
 
     /// Measures one task, if it is running. Also returns the port and device accesses that eBPF recently denied to the
     /// task, oldest first.
-    pub(crate) fn one(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
+    pub(crate) fn measure_task(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _turn = self.turn();
         let features = Features::new(containers.features());
         let accounts = containers.accounts();
-        let tasks = self.each(containers, self.view.metered(Some(key)).into_iter(), &features);
-        let refusals = tasks.iter().flat_map(|task| accounts.refusals(&task.of.container));
+        let tasks =
+            self.measure_each(containers, self.view.metered(Some(key)).into_iter(), &features);
+        let refusals = tasks.iter().flat_map(|task| accounts.denials(&task.of.container));
         let denials = refusals.filter_map(|refusal| kernel::denial(&refusal)).collect();
         (Readings { tasks, features }, denials)
     }
 
     /// Measures the resource usage of `tasks`. Does a separate eBPF map lookup for each task, so use this only for a
     /// small number of tasks.
-    fn each(
+    fn measure_each(
         &self,
         containers: &Containerizer,
-        tasks: impl Iterator<Item = Metered>,
+        tasks: impl Iterator<Item = MeterTarget>,
         features: &Features,
     ) -> Vec<Reading> {
-        let read = |of: Metered| {
+        let read = |of: MeterTarget| {
             let kernel = containers.accounts().usage(&of.container);
             self.reading(containers, of, kernel, features)
         };
@@ -179,7 +180,7 @@ impl Meter {
     fn reading(
         &self,
         containers: &Containerizer,
-        of: Metered,
+        of: MeterTarget,
         kernel: Option<accounting::Usage>,
         features: &Features,
     ) -> Option<Reading> {
@@ -193,7 +194,7 @@ impl Meter {
 }
 
 /// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
-fn statistics(of: &Metered, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
+fn statistics(of: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
     let count = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
     let mut statistics = v1::ResourceStatistics {
         timestamp,
@@ -238,7 +239,7 @@ mod tests {
 
     #[test]
     fn statistics_are_in_mesos_units() {
-        let of = Metered {
+        let of = MeterTarget {
             framework: "f".into(),
             task: "t".into(),
             name: "t".to_owned(),

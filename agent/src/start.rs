@@ -1,5 +1,5 @@
-//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`Prepared`] (flags, records,
-//! port) → [`WithContainers`] (containerizer and recovered containers) → [`Recovered`] (the core) → serving.
+//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`PreparedAgent`] (flags, records,
+//! port) → [`AgentWithContainers`] (containerizer and recovered containers) → [`RecoveredAgent`] (the core) → serving.
 
 pub(crate) mod machine;
 mod offered_ports;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use mezzo_access::{
     Caller, DirectoryError, Identity, IdentityError, protected_directory, warn_unless_private,
 };
-use mezzo_agent_container::{ContainerEvent, Observed};
+use mezzo_agent_container::{ContainerEvent, ObservedState};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
 use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_containerizer::host::open_directory::{closed_above, create_open};
@@ -43,7 +43,7 @@ use tokio::time::timeout;
 
 use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
 use crate::checkpoint::marker::{self, MarkerError};
-use crate::checkpoint::{CheckpointError, Records, store_path};
+use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
 use crate::event_loop::executors::ExecutorHandle;
 use crate::event_loop::port_load::PortLoad;
 use crate::event_loop::{
@@ -179,14 +179,14 @@ pub async fn run(
 ) -> Result<(), AgentError> {
     // Raise the open file limit first: this also saves the original limit, which containers inherit.
     raise_open_files();
-    let prepared = Prepared::new(&flags).await?;
+    let prepared = PreparedAgent::new(&flags).await?;
     let with_containers = prepared.recover_containers(&flags).await?;
     let recovered = with_containers.recover(&flags)?;
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
 /// The result of the first startup stage, which does all preparation that does not involve containers.
-struct Prepared {
+struct PreparedAgent {
     clock: Clock,
     access: Access,
     masters: Masters,
@@ -195,7 +195,7 @@ struct Prepared {
     runtime_dir: PathBuf,
     launcher: PathBuf,
     info: v1::AgentInfo,
-    records: Records,
+    records: CheckpointStore,
     checkpoint: Checkpoint,
     listener: TcpListener,
     port_reservation: Arc<OwnedFd>,
@@ -203,8 +203,8 @@ struct Prepared {
     gpus: Gpus,
 }
 
-impl Prepared {
-    async fn new(flags: &Flags) -> Result<Prepared, AgentError> {
+impl PreparedAgent {
+    async fn new(flags: &Flags) -> Result<PreparedAgent, AgentError> {
         if !nix::unistd::geteuid().is_root() {
             return Err(AgentError::NotRoot);
         }
@@ -245,7 +245,7 @@ impl Prepared {
             .map_err(AgentError::Attributes)?;
         check_attribute_sizes(&attributes.to_proto()).map_err(AgentError::AttributeSizes)?;
         // The store's lock keeps a second agent out of this work directory.
-        let records = Records::open(&work_dir).map_err(AgentError::Records)?;
+        let records = CheckpointStore::open(&work_dir).map_err(AgentError::Records)?;
         let checkpoint = records.load().map_err(AgentError::Records)?;
         mezzo_fault_points::hit!("agent.start.records_read");
         let info = checkpoint.identity.as_ref().and_then(|identity| identity.info.as_ref());
@@ -279,7 +279,7 @@ impl Prepared {
             ..v1::AgentInfo::default()
         };
         tracing::info!(%resources, %attributes, work_dir = %work_dir.display(), "starting");
-        Ok(Prepared {
+        Ok(PreparedAgent {
             clock,
             access,
             masters,
@@ -297,7 +297,7 @@ impl Prepared {
         })
     }
 
-    async fn recover_containers(self, flags: &Flags) -> Result<WithContainers, AgentError> {
+    async fn recover_containers(self, flags: &Flags) -> Result<AgentWithContainers, AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
         let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
             .map_err(AgentError::OfferedPorts)?;
@@ -335,21 +335,21 @@ impl Prepared {
             .await
             .map_err(AgentError::Containers)?;
         mezzo_fault_points::hit!("agent.start.containers_listed");
-        Ok(WithContainers { prepared: self, containers, events, observed })
+        Ok(AgentWithContainers { prepared: self, containers, events, observed })
     }
 }
 
 /// Second stage: the containerizer runs and has recovered the existing containers.
-struct WithContainers {
-    prepared: Prepared,
+struct AgentWithContainers {
+    prepared: PreparedAgent,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
-    observed: BTreeMap<ContainerId, Observed>,
+    observed: BTreeMap<ContainerId, ObservedState>,
 }
 
-impl WithContainers {
-    fn recover(self, flags: &Flags) -> Result<Recovered, AgentError> {
-        let WithContainers { mut prepared, containers, events, observed } = self;
+impl AgentWithContainers {
+    fn recover(self, flags: &Flags) -> Result<RecoveredAgent, AgentError> {
+        let AgentWithContainers { mut prepared, containers, events, observed } = self;
         let mut seed = seed().map_err(AgentError::Seed)?;
         let ip = reachable_ip(flags.ip).to_string();
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
@@ -362,7 +362,7 @@ impl WithContainers {
         containers.account();
         mezzo_fault_points::hit!("agent.start.recovered");
         tracing::info!(tasks, containers = observed.len(), "recovered tasks and containers");
-        Ok(Recovered { prepared, containers, events, core })
+        Ok(RecoveredAgent { prepared, containers, events, core })
     }
 }
 
@@ -380,14 +380,14 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
 }
 
 /// Third stage: the core has recovered its state and queued the resulting effects.
-struct Recovered {
-    prepared: Prepared,
+struct RecoveredAgent {
+    prepared: PreparedAgent,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
     core: Core,
 }
 
-impl Recovered {
+impl RecoveredAgent {
     async fn serve(
         self,
         flags: &Flags,
@@ -395,8 +395,8 @@ impl Recovered {
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<(), AgentError> {
-        let Recovered { prepared, containers, events, mut core } = self;
-        let Prepared { clock, access, masters, work_dir, records, listener, address, .. } =
+        let RecoveredAgent { prepared, containers, events, mut core } = self;
+        let PreparedAgent { clock, access, masters, work_dir, records, listener, address, .. } =
             prepared;
         let Access { authenticator, acceptor, tokens, agent_key } = access;
         // Copy the recovered state into the view, from which the API answers, before serving requests. Otherwise

@@ -23,7 +23,7 @@ use history::History;
 pub(crate) use overview::{Executor, Overview, WaitingTask};
 pub(crate) use visibility::Viewer;
 
-use crate::meter::Metered;
+use crate::meter::MeterTarget;
 
 /// Maximum number of completed tasks that the view keeps for the API. A task is completed once its terminal status
 /// update is acknowledged.
@@ -96,11 +96,11 @@ struct Entry {
 
 /// Several frameworks have a task with the requested id.
 #[derive(Debug)]
-pub(crate) struct Ambiguous;
+pub(crate) struct AmbiguousTaskId;
 
 /// A task's location, for reading its files.
 #[derive(Clone, Debug)]
-pub(crate) struct Located {
+pub(crate) struct TaskLocation {
     pub(crate) framework: FrameworkId,
     pub(crate) task: TaskId,
     /// The executor that owns the sandbox; the task's own id for a command task.
@@ -239,7 +239,7 @@ impl View {
         caller: &Caller,
         framework: Option<&FrameworkId>,
         task: &TaskId,
-    ) -> Result<Option<Located>, Ambiguous> {
+    ) -> Result<Option<TaskLocation>, AmbiguousTaskId> {
         let viewer = self.seen_by(caller);
         let state = self.read();
         let matches = |entry: &&Entry| {
@@ -256,9 +256,9 @@ impl View {
         let Some(first) = found.first() else { return Ok(None) };
         let owner = &first.task.framework_id;
         if found.iter().any(|entry| entry.task.framework_id != *owner) {
-            return Err(Ambiguous);
+            return Err(AmbiguousTaskId);
         }
-        Ok(Some(Located {
+        Ok(Some(TaskLocation {
             framework: owner.clone(),
             task: task.clone(),
             executor: first.executor_id(),
@@ -309,7 +309,7 @@ impl View {
 
     /// Returns the running command tasks and executors whose resource usage can be measured. If `only` names a task,
     /// returns only the entry for that task's container.
-    pub(crate) fn metered(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<Metered> {
+    pub(crate) fn metered(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
         let state = self.read();
         let Some(key) = only else {
             let executors = state.executors.values().map(|executor| metered(executor));
@@ -321,8 +321,8 @@ impl View {
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
                 // The task shares its executor's container, so report the usage of that container under the task's id.
-                let named =
-                    executor.map(|executor| Metered { task: key.1.clone(), ..metered(executor) });
+                let named = executor
+                    .map(|executor| MeterTarget { task: key.1.clone(), ..metered(executor) });
                 named.into_iter().collect()
             }
         }
@@ -501,7 +501,7 @@ impl Entry {
         Some(Executor { info, own: Resources::default() })
     }
 
-    fn metered(&self) -> Option<Metered> {
+    fn metered(&self) -> Option<MeterTarget> {
         if self.task.stage == TaskStage::Ended || self.task.executor_id.is_some() {
             return None;
         }
@@ -511,7 +511,7 @@ impl Entry {
         let cpus = resources.cpus().to_f64();
         let limit = info.limits.get("cpus").map_or(cpus, |limit| limit.value);
         let status = self.task.status.as_ref();
-        Some(Metered {
+        Some(MeterTarget {
             framework: self.task.framework_id.clone(),
             task: self.task.task_id.clone(),
             name: info.name.clone(),
@@ -528,11 +528,11 @@ impl Entry {
 }
 
 /// Describes an executor's container for the meter. The usage includes the executor's tasks.
-fn metered(executor: &ExecutorView) -> Metered {
+fn metered(executor: &ExecutorView) -> MeterTarget {
     let cpus = executor.resources.cpus().to_f64();
-    Metered {
+    MeterTarget {
         framework: executor.framework_id.clone(),
-        // `Metered` has no field for an executor id, so the executor id goes into the field `task`.
+        // `MeterTarget` has no field for an executor id, so the executor id goes into the field `task`.
         task: TaskId::new(executor.executor_id.as_str()),
         name: executor.info.name.clone().unwrap_or_default(),
         #[expect(

@@ -13,12 +13,12 @@ use zerocopy::{FromBytes, IntoBytes};
 
 use crate::about;
 use crate::error::{AdmitError, OpenError, ReadError};
-use crate::events::{Events, Lost};
-use crate::feature::{AttachPoint, Feature, PROGRAMS, State, Status, TakeOver};
+use crate::events::{Events, LostEvents};
+use crate::feature::{AttachPoint, Feature, PROGRAMS, ReuseOutcome, State, Status};
 use crate::grant::{Devices, Grant, SAFE_DEVICES};
 use crate::host::{self, Root, TaskId};
-use crate::load::Loaded;
-use crate::maps::{Maps, Named};
+use crate::load::LoadedObject;
+use crate::maps::{Maps, NamedMap};
 use crate::object::Object;
 use crate::pins::Pins;
 use crate::usage::{self, Usage};
@@ -114,7 +114,7 @@ impl Accounting {
         }
         let load = || {
             let (types, capacity) = (&options.kernel_types, options.capacity);
-            Loaded::load(&options.object, &root, &pins, types, capacity)
+            LoadedObject::load(&options.object, &root, &pins, types, capacity)
         };
         let mut loaded = load()?;
         about::write(&pins, &root, None)?;
@@ -124,9 +124,9 @@ impl Accounting {
         let other_layout = accounting.pins.clear_other_layouts()?;
         accounting.state = State {
             take_over: match (before, elsewhere || other_layout) {
-                (_, true) => TakeOver::Renewed,
-                (Some(_), false) => TakeOver::Replaced,
-                (None, false) => TakeOver::Fresh,
+                (_, true) => ReuseOutcome::Renewed,
+                (Some(_), false) => ReuseOutcome::Replaced,
+                (None, false) => ReuseOutcome::Fresh,
             },
             features: statuses(&failures),
         };
@@ -136,7 +136,7 @@ impl Accounting {
     fn reuse(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let mut accounting = Self::with_maps(options, pins, running)?;
         accounting.pins.clear_other_layouts()?;
-        accounting.state.take_over = TakeOver::Reused;
+        accounting.state.take_over = ReuseOutcome::Reused;
         Ok(accounting)
     }
 
@@ -144,7 +144,7 @@ impl Accounting {
     fn with_maps(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let maps = Maps::open(&pins)?;
         let features = statuses(&BTreeMap::new());
-        let state = State { take_over: TakeOver::Fresh, features };
+        let state = State { take_over: ReuseOutcome::Fresh, features };
         let mut devices = HashMap::<u64, Vec<DeviceKey>>::new();
         let entries = maps.devices.map.for_each(|key, _| {
             if let Ok(key) = DeviceKey::read_from_bytes(key)
@@ -338,14 +338,14 @@ impl Accounting {
     ///
     /// # Errors
     /// Fails if the map cannot be read.
-    pub fn lost(&self) -> Result<Lost, ReadError> {
+    pub fn lost(&self) -> Result<LostEvents, ReadError> {
         let map = &self.maps.lost;
         let read = |index: u32| {
             let values = map.map.get(index.as_bytes()).map_err(|source| map.unreadable(source))?;
             let sum = values.and_then(|values| usage::sum::<u64>(&values, map.map.copies()));
             Ok(sum.unwrap_or_default())
         };
-        Ok(Lost { denials: read(0)?, endings: read(1)? })
+        Ok(LostEvents { denials: read(0)?, endings: read(1)? })
     }
 
     /// Enables or disables the run-queue delay histograms for all tasks.
@@ -371,7 +371,9 @@ impl Accounting {
 }
 
 /// Reads all entries of a per-CPU counter map, summed over the CPUs.
-fn entries<T: FromBytes + IntoBytes + Default>(map: &Named) -> Result<Vec<(TaskId, T)>, ReadError> {
+fn entries<T: FromBytes + IntoBytes + Default>(
+    map: &NamedMap,
+) -> Result<Vec<(TaskId, T)>, ReadError> {
     let copies = map.map.copies();
     let mut all = Vec::new();
     let read = map.map.for_each(|key, values| {

@@ -68,7 +68,7 @@ pub struct Event {
 
 /// Number of events dropped because a ring buffer was full, since the maps were created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lost {
+pub struct LostEvents {
     pub denials: u64,
     /// Number of dropped events about out-of-memory kills and exits of containers' first processes.
     pub endings: u64,

@@ -110,7 +110,7 @@ pub enum Status {
 
 /// Tells what this agent did at startup with the eBPF programs and maps of its previous run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TakeOver {
+pub enum ReuseOutcome {
     /// The bpffs had no programs or maps from an earlier agent, so new programs and maps were created.
     Fresh,
     /// The same programs were attached and were kept. Counters continue.
@@ -126,7 +126,7 @@ pub enum TakeOver {
 /// The status of eBPF accounting on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
-    pub take_over: TakeOver,
+    pub take_over: ReuseOutcome,
     pub features: BTreeMap<Feature, Status>,
 }
 
@@ -136,7 +136,7 @@ impl State {
     }
 
     /// Returns one sentence for each feature that does not work, with the reason and the fallback.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         let off = self.features.iter().filter_map(|(feature, status)| match status {
             Status::On => None,
             Status::Off(reason) => Some(format!(

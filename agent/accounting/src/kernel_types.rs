@@ -101,11 +101,11 @@ impl KernelTypes {
         for field in fields.split('.') {
             number = self.field(number, field, 0)?.1;
         }
-        let array = self.bare(number)?;
+        let array = self.underlying_type(number)?;
         if array.kind != kind::ARRAY {
             return None;
         }
-        let element = self.bare(word(&self.data, array.at + 12)?)?;
+        let element = self.underlying_type(word(&self.data, array.at + 12)?)?;
         matches!(element.kind, kind::STRUCT | kind::UNION).then_some(element.rest)
     }
 
@@ -115,18 +115,19 @@ impl KernelTypes {
     }
 
     fn argument(&self, tracepoint: &str, index: usize) -> Option<&str> {
-        let pointer = self.bare(*self.tracepoints.get(tracepoint)?)?;
-        let prototype = self.bare(pointer.rest)?;
+        let pointer = self.underlying_type(*self.tracepoints.get(tracepoint)?)?;
+        let prototype = self.underlying_type(pointer.rest)?;
         // Skip the first parameter of the prototype: it is a context pointer, not an argument of the tracepoint.
         let index = index + 1;
         if prototype.kind != kind::FUNCTION_PROTOTYPE || index >= prototype.count {
             return None;
         }
-        let argument = self.bare(word(&self.data, prototype.at + 12 + index * 8 + 4)?)?;
+        let argument =
+            self.underlying_type(word(&self.data, prototype.at + 12 + index * 8 + 4)?)?;
         if argument.kind != kind::POINTER {
             return None;
         }
-        self.name(self.bare(argument.rest)?.at)
+        self.name(self.underlying_type(argument.rest)?.at)
     }
 
     fn start<'a>(&self, path: &'a str) -> Option<(u32, &'a str)> {
@@ -136,9 +137,9 @@ impl KernelTypes {
 
     /// Returns the offset and type of a field. Also searches anonymous members.
     fn field(&self, number: u32, name: &str, depth: usize) -> Option<(u32, u32)> {
-        let mut within = self.bare(number)?;
+        let mut within = self.underlying_type(number)?;
         if within.kind == kind::ARRAY {
-            within = self.bare(word(&self.data, within.at + 12)?)?;
+            within = self.underlying_type(word(&self.data, within.at + 12)?)?;
         }
         if !matches!(within.kind, kind::STRUCT | kind::UNION) || depth > MAX_DEPTH {
             return None;
@@ -161,7 +162,7 @@ impl KernelTypes {
     }
 
     /// Resolves typedefs and qualifiers to the underlying type.
-    fn bare(&self, mut number: u32) -> Option<Type> {
+    fn underlying_type(&self, mut number: u32) -> Option<Type> {
         for _ in 0..MAX_DEPTH {
             let here = self.get(number)?;
             match here.kind {

@@ -29,8 +29,8 @@ mod usage;
 
 pub use accounting::{Accounting, Admission, CAPACITY, Options, discard, discard_orphans};
 pub use error::{AdmitError, OpenError, ReadError};
-pub use events::{Denial, Event, EventKind, Events, Lost, Transport};
-pub use feature::{Feature, State, Status, TakeOver};
+pub use events::{Denial, Event, EventKind, Events, LostEvents, Transport};
+pub use feature::{Feature, ReuseOutcome, State, Status};
 pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
 pub use host::{TaskId, is_bpffs, mount_bpffs};
 pub use maps::clear_offered_ports;

@@ -24,14 +24,14 @@ const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 const DEVICES_EACH: u32 = 16;
 
 /// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its programs yet.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedObject {
     ebpf: Ebpf,
     types: Option<KernelTypes>,
     btf: Option<Btf>,
     offsets: Offsets,
 }
 
-impl Loaded {
+impl LoadedObject {
     /// Creates the maps, or reuses pinned maps.
     pub fn load(
         object: &Object,
@@ -56,7 +56,7 @@ impl Loaded {
         }
         loader.map_max_entries("DEVICES", capacity.saturating_mul(DEVICES_EACH));
         let ebpf = loader.load(object.bytes()).map_err(OpenError::Object)?;
-        Ok(Loaded { ebpf, types, btf, offsets })
+        Ok(LoadedObject { ebpf, types, btf, offsets })
     }
 
     /// Attaches and pins every supported program, replacing earlier versions. Returns the reason for each failure.
@@ -139,12 +139,12 @@ impl Loaded {
             _ => return Err(missing()),
         };
         let fd = loaded.and_then(|()| kind.fd());
-        fd.map(|fd| fd.as_fd()).map_err(|error| refusal(program.name, &error))
+        fd.map(|fd| fd.as_fd()).map_err(|error| summarize_load_error(program.name, &error))
     }
 }
 
 /// Summarizes a load error in one sentence; the verifier log can have thousands of lines.
-fn refusal(program: &str, error: &ProgramError) -> String {
+fn summarize_load_error(program: &str, error: &ProgramError) -> String {
     match error {
         ProgramError::LoadError { io_error, verifier_log } => {
             let log = verifier_log.to_string();

@@ -28,22 +28,22 @@ const ENOMEM_RETRY_DELAYS: [Duration; 9] = [
 
 /// A map and its name.
 #[derive(Debug)]
-pub(crate) struct Named {
+pub(crate) struct NamedMap {
     pub name: &'static str,
     pub map: BpfMap,
 }
 
 #[derive(Debug)]
 pub(crate) struct Maps {
-    pub tasks: Named,
-    pub counters: Named,
-    pub delays: Named,
-    pub ports: Named,
-    pub daemon_ports: Named,
-    pub offered_ports: Named,
-    pub devices: Named,
-    pub settings: Named,
-    pub lost: Named,
+    pub tasks: NamedMap,
+    pub counters: NamedMap,
+    pub delays: NamedMap,
+    pub ports: NamedMap,
+    pub daemon_ports: NamedMap,
+    pub offered_ports: NamedMap,
+    pub devices: NamedMap,
+    pub settings: NamedMap,
+    pub lost: NamedMap,
 }
 
 impl Maps {
@@ -55,7 +55,7 @@ impl Maps {
                 path,
                 source,
             })?;
-            Ok::<_, OpenError>(Named { name, map })
+            Ok::<_, OpenError>(NamedMap { name, map })
         };
         Ok(Maps {
             tasks: open("TASKS")?,
@@ -141,7 +141,7 @@ pub fn clear_offered_ports(pins: &Path) -> Result<(), OpenError> {
         .map_err(|source| OpenError::Pin { action: "clear", path, source })
 }
 
-impl Named {
+impl NamedMap {
     /// Inserts or replaces an entry. In a per-CPU map, every CPU gets the same value.
     fn set(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
         let mut values = Vec::with_capacity(self.map.value_length() * self.map.copies());

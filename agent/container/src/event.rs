@@ -5,7 +5,7 @@ use std::fmt;
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::ContainerId;
 
-use crate::{CheckKind, CheckOutcome, Ending, Limitation};
+use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 
 /// An event of one container. Events arrive in this order:
 ///
@@ -37,7 +37,7 @@ pub enum ContainerEvent {
     /// first.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
     /// The command ended. Its child processes may still be running.
-    Exited { container: ContainerId, ending: Ending },
+    Exited { container: ContainerId, ending: CommandExit },
     /// The container's processes and cgroups are gone. Its sandbox and the file with its command's exit status are
     /// kept.
     Destroyed { container: ContainerId },

@@ -7,14 +7,14 @@
 //!
 //! - [`ContainerSpec`], [`Workload`]: the container that a framework asked for;
 //! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in the kernel's terms;
-//! - [`ContainerEvent`], [`Ending`], [`Limitation`], [`LaunchStage`]: the outcome;
+//! - [`ContainerEvent`], [`CommandExit`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
-//! - [`Observed`]: the state of a container after a restart of the agent.
+//! - [`ObservedState`]: the state of a container after a restart of the agent.
 
 mod check;
 mod confinement;
-mod ending;
 mod event;
+mod exit;
 mod id_map;
 mod observed;
 mod process;
@@ -24,12 +24,12 @@ mod spec;
 
 pub use check::{Check, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
-pub use ending::{Ending, Limitation};
 pub use event::{ContainerEvent, LaunchStage};
+pub use exit::{CommandExit, Limitation};
 pub use id_map::{
     HOST_ID_OF_ROOT, MAPPED_IDS, UNMAPPED_ID, host_id, id_in_container, namespace_owner,
 };
-pub use observed::Observed;
+pub use observed::ObservedState;
 pub use process::{Namespaces, ProcessSpec, ResourceLimit};
 pub use rootfs::{
     Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,

@@ -1,10 +1,10 @@
 //! Containers after a restart of the agent.
 
-use crate::{Ending, Limitation};
+use crate::{CommandExit, Limitation};
 
 /// State in which a restarted agent finds a container.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Observed {
+pub enum ObservedState {
     /// No command ever ran in the container.
     NotStarted,
     /// The launcher is starting the container: [`Started`](crate::ContainerEvent::Started) or
@@ -20,7 +20,7 @@ pub enum Observed {
         limitation: Option<Limitation>,
     },
     Ended {
-        ending: Ending,
+        ending: CommandExit,
         limitation: Option<Limitation>,
     },
 }

@@ -12,7 +12,7 @@ use mezzo_types::ContainerId;
 
 use crate::Process;
 use crate::cgroups::ContainerCgroup;
-use crate::isolators::Demand;
+use crate::isolators::ContainerDemand;
 
 /// Root file system of containers without an image.
 pub(crate) const HOST_ROOTFS: &str = "/";
@@ -25,7 +25,7 @@ pub struct Container {
     pub principal: String,
     /// The container's resources and limits. After an agent restart, this field lacks the CPU and memory limits and the
     /// seccomp setting of a recovered container.
-    pub demand: Demand,
+    pub demand: ContainerDemand,
     pub cgroup: ContainerCgroup,
     /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
     pub sandbox: Option<PathBuf>,

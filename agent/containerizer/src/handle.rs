@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
-use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, Observed};
+use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, ObservedState};
 use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_telemetry::Counter;
@@ -20,9 +20,9 @@ use crate::accounts::Accounts;
 use crate::cgroups::Usage;
 use crate::fetcher::Fetches;
 use crate::gpus::NotEnoughGpus;
-use crate::isolators::Demand;
+use crate::isolators::ContainerDemand;
 use crate::lifecycle::{ContainerTask, Message, State, Update};
-use crate::recover::{Found, recover};
+use crate::recover::{RecoveredContainer, recover};
 use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
 use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, chain};
@@ -108,7 +108,7 @@ impl Containerizer {
     pub async fn recover(
         &self,
         records: Vec<ContainerRecord>,
-    ) -> Result<BTreeMap<ContainerId, Observed>, StartError> {
+    ) -> Result<BTreeMap<ContainerId, ObservedState>, StartError> {
         let recorded: BTreeSet<ContainerId> =
             records.iter().map(|record| record.container_id.as_str().into()).collect();
         let found = blocking::run(recover(Arc::clone(&self.shared), records)).await;
@@ -126,7 +126,7 @@ impl Containerizer {
         Ok(observed)
     }
 
-    fn resume(&self, found: Found) -> (ContainerId, Observed) {
+    fn resume(&self, found: RecoveredContainer) -> (ContainerId, ObservedState) {
         if let Some(task) =
             ContainerTask::new(&self.shared, found.id.clone(), found.sandbox.clone())
         {
@@ -285,7 +285,7 @@ impl Containerizer {
     /// Returns the status of each eBPF feature. Port or device control is reported as off if no isolator uses it.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
         let mut features = self.shared.accounts.features();
-        let plan = self.shared.isolators.prepare(&Demand::default()).unwrap_or_default();
+        let plan = self.shared.isolators.prepare(&ContainerDemand::default()).unwrap_or_default();
         let grant = plan.grant;
         let unasked = [
             (
@@ -311,7 +311,7 @@ impl Containerizer {
     /// Returns the reason why eBPF cannot restrict the ports that tasks bind, if the agent is configured to enforce
     /// that restriction. Otherwise returns `None`. Waits until the initialization of eBPF accounting has finished.
     pub async fn unguarded(&self) -> Option<String> {
-        let plan = self.shared.isolators.prepare(&Demand::default());
+        let plan = self.shared.isolators.prepare(&ContainerDemand::default());
         let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
         self.shared.accounts.opened().await;
         match self.shared.accounts.features().remove(&Feature::Ports) {

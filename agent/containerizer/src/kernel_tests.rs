@@ -18,8 +18,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mezzo_agent_container::{
-    Check, CheckKind, CheckOutcome, ContainerEvent, ContainerSpec, Ending, LaunchStage, Observed,
-    Probe, Workload,
+    Check, CheckKind, CheckOutcome, CommandExit, ContainerEvent, ContainerSpec, LaunchStage,
+    ObservedState, Probe, Workload,
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1;
@@ -31,7 +31,7 @@ use crate::gpus::{GpuOptions, Gpus, discover};
 use crate::isolators::{IsolationOptions, Isolator};
 
 /// Maximum wait for one event before a test fails. It is long because CI machines are slow and shared.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the path of the launcher binary, building it if necessary.
 fn launcher() -> PathBuf {
@@ -90,7 +90,7 @@ impl Drop for Root {
         for pid in dirs.iter().flat_map(|dir| pids_in(dir)) {
             if let Ok(process) = mezzo_agent_sys::PidFd::open(pid) {
                 let _ = process.signal(nix::libc::SIGKILL);
-                let _ = process.wait(Some(PATIENCE));
+                let _ = process.wait(Some(WAIT_TIMEOUT));
             }
         }
         for dir in &dirs {
@@ -149,7 +149,7 @@ impl Fixture {
     async fn restart(
         self,
         records: Vec<ContainerRecord>,
-    ) -> (Self, BTreeMap<ContainerId, Observed>) {
+    ) -> (Self, BTreeMap<ContainerId, ObservedState>) {
         self.restart_with(records, launcher()).await
     }
 
@@ -157,7 +157,7 @@ impl Fixture {
         mut self,
         records: Vec<ContainerRecord>,
         launcher: PathBuf,
-    ) -> (Self, BTreeMap<ContainerId, Observed>) {
+    ) -> (Self, BTreeMap<ContainerId, ObservedState>) {
         self.containers.stop().await;
         drop(self.containers);
         let options =
@@ -170,7 +170,7 @@ impl Fixture {
     }
 
     async fn event(&mut self) -> ContainerEvent {
-        tokio::time::timeout(PATIENCE, self.events.recv())
+        tokio::time::timeout(WAIT_TIMEOUT, self.events.recv())
             .await
             .expect("an event in time")
             .expect("the containerizer lives")
@@ -183,7 +183,7 @@ impl Fixture {
         }
     }
 
-    async fn exited(&mut self) -> Ending {
+    async fn exited(&mut self) -> CommandExit {
         match self.event().await {
             ContainerEvent::Exited { ending, .. } => ending,
             other => panic!("expected an exit: {other:?}"),
@@ -201,7 +201,7 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.expect(what);
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.expect(what);
     }
 
     fn output(&self, id: &str, name: &str) -> String {
@@ -235,7 +235,11 @@ impl Fixture {
 }
 
 fn hierarchies() -> impl Iterator<Item = PathBuf> {
-    crate::cgroups::Facts::probe().expect("facts").hierarchies.into_iter().map(|h| h.mount_point)
+    crate::cgroups::CgroupMounts::probe()
+        .expect("facts")
+        .hierarchies
+        .into_iter()
+        .map(|h| h.mount_point)
 }
 
 /// Lists the cgroups of containers below a root cgroup, in all hierarchies.

@@ -2,7 +2,7 @@
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any.
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
-//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`Provisioning`] runs at the same time
+//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
 //! 4. [`start`](start::start) sends the request to the launcher.
 
@@ -40,8 +40,8 @@ pub(crate) use command::CommandLine;
 pub(crate) use environment::value_of;
 pub use executor::ExecutorSettings;
 use fetch_slots::FetchSlots;
-use prepare::{Launch, invalid_task};
-use provision::Provisioning;
+use prepare::{ValidatedLaunch, invalid_task};
+use provision::ProvisionJob;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
 pub(crate) use user_namespace::UserNamespaces;
@@ -120,7 +120,7 @@ pub(crate) async fn launch(
     let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
     let images = guard(&cancellation, pull::pull_images(&shared, &spec, &request)).await??;
-    let launch = Arc::new(Launch { request, images });
+    let launch = Arc::new(ValidatedLaunch { request, images });
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     guard(&cancellation, shared.gpus().turn(&spec.container_id)).await?;
@@ -144,7 +144,7 @@ pub(crate) async fn launch(
     };
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
-        let mut provisioning = Provisioning::start(&shared, &spec.container_id, &launch);
+        let mut provisioning = ProvisionJob::start(&shared, &spec.container_id, &launch);
         let isolated = async {
             let prepared = match prepared {
                 Some(prepared) => prepared,

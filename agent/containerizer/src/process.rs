@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-use mezzo_agent_container::{Ending, Namespaces};
+use mezzo_agent_container::{CommandExit, Namespaces};
 use mezzo_agent_launcher::{LastOutput, read_exit_file};
 use mezzo_agent_sys::PidFd;
 use tokio::io::Interest;
@@ -115,12 +115,12 @@ impl ExitWatch {
     }
 }
 
-/// Reads the file in which the container's init records the command's exit status. Returns [`Ending::Unknown`] if the
+/// Reads the file in which the container's init records the command's exit status. Returns [`CommandExit::Unknown`] if the
 /// file has no status.
-pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
+pub(crate) fn recorded_ending(exit_file: &Path) -> CommandExit {
     match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
-        Ok(Some(status)) => Ending::Status(status),
-        Ok(None) => Ending::Unknown,
+        Ok(Some(status)) => CommandExit::Status(status),
+        Ok(None) => CommandExit::Unknown,
         Err(e) => {
             if e.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(
@@ -128,7 +128,7 @@ pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
                     "could not read the exit status file of a container"
                 );
             }
-            Ending::Unknown
+            CommandExit::Unknown
         }
     }
 }

@@ -19,7 +19,7 @@ use mezzo_agent_images::{Image, Images, StoreError};
 use mezzo_types::ContainerId;
 
 use crate::chain;
-use crate::sandbox::{Owner, remove_tree};
+use crate::sandbox::{FileOwner, remove_tree};
 
 /// Directory of the image store, in the work directory.
 pub const IMAGES: &str = "images";
@@ -115,7 +115,7 @@ impl Provisioner {
     pub(crate) fn create_root_layer(
         &self,
         id: &ContainerId,
-        owner: Owner,
+        owner: FileOwner,
     ) -> Result<(), ProvisionError> {
         let layer = self.images.layers_dir().join(MOUNT_POINT_LAYER.to_string());
         if !self.has_mount_points.load(Ordering::Acquire) {
@@ -132,7 +132,7 @@ impl Provisioner {
         id: &ContainerId,
         number: usize,
         image: &Image,
-        owner: Owner,
+        owner: FileOwner,
     ) -> Result<Overlay, ProvisionError> {
         let directory = self.create_directory(id)?.join(number.to_string());
         fs::create_dir(&directory).map_err(creating(&directory))?;
@@ -195,7 +195,7 @@ impl Provisioner {
 }
 
 /// Creates the upper and the work directory of an overlay in `directory`.
-fn create_writable_layer(directory: &Path, owner: Owner) -> Result<(), ProvisionError> {
+fn create_writable_layer(directory: &Path, owner: FileOwner) -> Result<(), ProvisionError> {
     let upper = directory.join(OVERLAY_UPPER);
     // Set the mode and the owner of the upper directory, because overlayfs gives them to the root directory of the
     // mount.

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
 use mezzo_agent_accounting::Grant;
-use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, Resources};
 
-use crate::accounts::Holder;
+use crate::accounts::AccountOwner;
 use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
-use crate::isolators::{BoxError, Demand};
+use crate::isolators::{BoxError, ContainerDemand};
 use crate::lifecycle::State;
 use crate::process::recorded_ending;
 use crate::shared::Shared;
@@ -25,32 +25,32 @@ use crate::{Container, Process, StartError, chain};
 const LAUNCHERS_LOST: u32 = 3;
 
 /// A container that the agent's previous run left behind.
-pub(crate) struct Found {
+pub(crate) struct RecoveredContainer {
     pub(crate) id: ContainerId,
-    pub(crate) observed: Observed,
+    pub(crate) observed: ObservedState,
     /// Path of the sandbox; empty if the container has no checkpoint record.
     pub(crate) sandbox: PathBuf,
     /// True if the launcher that is running now is the parent of the container's process, and so will report its exit.
     pub(crate) has_launcher: bool,
 }
 
-impl Found {
+impl RecoveredContainer {
     pub(crate) fn state(&self) -> State {
         match self.observed {
-            Observed::NotStarted | Observed::Failed { .. } => State::NotStarted,
-            Observed::Launching => State::Requested,
-            Observed::Running { pid, start_time_ticks, .. } => {
+            ObservedState::NotStarted | ObservedState::Failed { .. } => State::NotStarted,
+            ObservedState::Launching => State::Requested,
+            ObservedState::Running { pid, start_time_ticks, .. } => {
                 State::Running(Process { pid, start_time_ticks })
             }
-            Observed::Ended { .. } => State::Ended,
+            ObservedState::Ended { .. } => State::Ended,
         }
     }
 
     pub(crate) fn has_limitation(&self) -> bool {
         matches!(
             self.observed,
-            Observed::Running { limitation: Some(_), .. }
-                | Observed::Ended { limitation: Some(_), .. }
+            ObservedState::Running { limitation: Some(_), .. }
+                | ObservedState::Ended { limitation: Some(_), .. }
         )
     }
 }
@@ -60,7 +60,7 @@ impl Found {
 pub(crate) async fn recover(
     shared: Arc<Shared>,
     mut records: Vec<ContainerRecord>,
-) -> Result<Vec<Found>, StartError> {
+) -> Result<Vec<RecoveredContainer>, StartError> {
     // Containers of another boot have ended, and their pids may have been reused.
     records.retain(|record| record.boot_id == shared.boot_id);
     let mut all = find_all(&shared, &records)?;
@@ -78,10 +78,9 @@ pub(crate) async fn recover(
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
     // status, because the eBPF program may have recorded that status.
-    if all
-        .iter()
-        .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
-    {
+    if all.iter().any(|found| {
+        matches!(found.observed, ObservedState::Ended { ending: CommandExit::Unknown, .. })
+    }) {
         shared.accounts.begin(accounts.clone());
     }
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
@@ -94,7 +93,10 @@ pub(crate) async fn recover(
 
 /// Finds all containers of the agent's previous run. A container is found if it has a checkpoint record, is in the
 /// launcher's list, or has a cgroup.
-fn find_all(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, StartError> {
+fn find_all(
+    shared: &Shared,
+    records: &[ContainerRecord],
+) -> Result<Vec<RecoveredContainer>, StartError> {
     let listed = list_launcher(shared)?;
     let listed = BTreeMap::from_iter(listed.iter().map(|entry| (entry.id.as_str(), entry)));
     let records =
@@ -135,19 +137,19 @@ fn find(
     id: ContainerId,
     record: Option<&ContainerRecord>,
     listed: Option<&launcher::Container>,
-) -> Result<Found, BoxError> {
+) -> Result<RecoveredContainer, BoxError> {
     let cgroup = shared.cgroups.find(id.as_str())?;
     let observed = match listed {
         Some(entry) => observed_by_launcher(entry),
         None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
     };
     if let Some(record) = record {
-        shared.gpus().recover(&id, &record.gpus, observed != Observed::NotStarted);
+        shared.gpus().recover(&id, &record.gpus, observed != ObservedState::NotStarted);
     }
     let sandbox = record.map(|record| PathBuf::from(&record.sandbox));
     if let Some(cgroup) = cgroup {
         let process = match observed {
-            Observed::Running { pid, start_time_ticks, .. } => {
+            ObservedState::Running { pid, start_time_ticks, .. } => {
                 Some(Process { pid, start_time_ticks })
             }
             _ => None,
@@ -157,7 +159,7 @@ fn find(
         shared.containers.insert(Container {
             id: id.clone(),
             principal: record.map(|record| record.principal.clone()).unwrap_or_default(),
-            demand: Demand { privileged, ..record.map(demand).unwrap_or_default() },
+            demand: ContainerDemand { privileged, ..record.map(demand).unwrap_or_default() },
             cgroup,
             sandbox: sandbox.clone(),
             rootfs: layer.map_or_else(|| HOST_ROOTFS.into(), |layer| layer.path),
@@ -165,18 +167,26 @@ fn find(
             process,
         });
     }
-    Ok(Found { id, observed, sandbox: sandbox.unwrap_or_default(), has_launcher: listed.is_some() })
+    Ok(RecoveredContainer {
+        id,
+        observed,
+        sandbox: sandbox.unwrap_or_default(),
+        has_launcher: listed.is_some(),
+    })
 }
 
-fn observed_by_launcher(entry: &launcher::Container) -> Observed {
+fn observed_by_launcher(entry: &launcher::Container) -> ObservedState {
     let launcher::Container { pid, start_time_ticks, state, .. } = *entry;
     match state {
-        ContainerState::Launching => Observed::Launching,
-        ContainerState::Running => Observed::Running { pid, start_time_ticks, limitation: None },
-        ContainerState::Failed(failure) => Observed::Failed { message: failure.to_string() },
-        ContainerState::Exited { status, recorded } => {
-            Observed::Ended { ending: Ending::from_wait_status(status, recorded), limitation: None }
+        ContainerState::Launching => ObservedState::Launching,
+        ContainerState::Running => {
+            ObservedState::Running { pid, start_time_ticks, limitation: None }
         }
+        ContainerState::Failed(failure) => ObservedState::Failed { message: failure.to_string() },
+        ContainerState::Exited { status, recorded } => ObservedState::Ended {
+            ending: CommandExit::from_wait_status(status, recorded),
+            limitation: None,
+        },
     }
 }
 
@@ -185,7 +195,7 @@ fn observe_without_launcher(
     id: &ContainerId,
     record: Option<&ContainerRecord>,
     cgroup: Option<&ContainerCgroup>,
-) -> io::Result<Observed> {
+) -> io::Result<ObservedState> {
     // Take the process from the container's record. If the record has no pid, search the cgroup: a launcher may have
     // started the process and died before it reported the pid.
     let process = record
@@ -195,29 +205,32 @@ fn observe_without_launcher(
     if let Some(process @ Process { pid, start_time_ticks }) = process
         && process.open()?.is_some()
     {
-        return Ok(Observed::Running { pid, start_time_ticks, limitation: None });
+        return Ok(ObservedState::Running { pid, start_time_ticks, limitation: None });
     }
     let exit_file = shared.exit_path(id);
     Ok(match (process, recorded_ending(&exit_file)) {
         // No process and no exit status were found, but the file for the exit status exists. The agent creates that
         // file just before it sends the launch request, so the command may have run.
-        (None, Ending::Unknown) if exit_file.exists() => {
+        (None, CommandExit::Unknown) if exit_file.exists() => {
             let message = "the agent and its launcher both exited while starting the command, so it \
                  is unknown whether the command ran; launch the task again";
-            Observed::Failed { message: message.to_owned() }
+            ObservedState::Failed { message: message.to_owned() }
         }
-        (None, Ending::Unknown) => Observed::NotStarted,
-        (_, ending) => Observed::Ended { ending, limitation: None },
+        (None, CommandExit::Unknown) => ObservedState::NotStarted,
+        (_, ending) => ObservedState::Ended { ending, limitation: None },
     })
 }
 
-fn demand(record: &ContainerRecord) -> Demand {
+fn demand(record: &ContainerRecord) -> ContainerDemand {
     let resources = Resources::from_proto(&record.resources).unwrap_or_default();
-    Demand { resources, gpu_ids: record.gpus.clone(), ..Demand::default() }
+    ContainerDemand { resources, gpu_ids: record.gpus.clone(), ..ContainerDemand::default() }
 }
 
-fn account(shared: &Shared, record: &ContainerRecord) -> Option<(Holder, ContainerCgroup, Grant)> {
-    let holder = Holder {
+fn account(
+    shared: &Shared,
+    record: &ContainerRecord,
+) -> Option<(AccountOwner, ContainerCgroup, Grant)> {
+    let holder = AccountOwner {
         framework: record.framework_id.as_str().into(),
         task: record.executor_id.as_str().into(),
         container: record.container_id.as_str().into(),
@@ -229,13 +242,17 @@ fn account(shared: &Shared, record: &ContainerRecord) -> Option<(Holder, Contain
 
 /// Completes a recovered container's state with events that happened while the agent was down. Takes a missing exit
 /// status from eBPF accounting, and asks the isolators whether the container has exceeded a limit.
-fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) {
-    if let Observed::Ended { ending: ending @ Ending::Unknown, .. } = observed
+fn add_kernel_evidence(
+    shared: &Shared,
+    RecoveredContainer { id, observed, .. }: &mut RecoveredContainer,
+) {
+    if let ObservedState::Ended { ending: ending @ CommandExit::Unknown, .. } = observed
         && let Some(status) = shared.accounts.ended(id)
     {
-        *ending = Ending::from_wait_status(status, false);
+        *ending = CommandExit::from_wait_status(status, false);
     }
-    if let Observed::Running { limitation, .. } | Observed::Ended { limitation, .. } = observed
+    if let ObservedState::Running { limitation, .. } | ObservedState::Ended { limitation, .. } =
+        observed
         && let Some(container) = shared.containers.get(id)
     {
         *limitation = shared.isolators.breached(&container);

@@ -55,7 +55,7 @@ pub struct SandboxId {
 
 /// The user that the task runs as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Owner {
+pub struct FileOwner {
     pub uid: u32,
     pub gid: u32,
 }
@@ -169,7 +169,7 @@ impl Sandbox {
     pub fn create(
         work_dir: &Path,
         of: &SandboxId,
-        owner: Option<Owner>,
+        owner: Option<FileOwner>,
     ) -> Result<Self, SandboxError> {
         let path = sandbox_path(work_dir, of)?;
         let runs = path.parent().unwrap_or(work_dir);
@@ -207,7 +207,7 @@ fn output(
     directory: &OwnedFd,
     sandbox: &Path,
     name: &str,
-    owner: Option<Owner>,
+    owner: Option<FileOwner>,
 ) -> Result<OwnedFd, SandboxError> {
     let flags = OFlag::O_WRONLY
         | OFlag::O_CREAT
@@ -222,8 +222,8 @@ fn output(
     Ok(file)
 }
 
-fn set_owner(file: impl AsFd, path: &Path, owner: Option<Owner>) -> Result<(), SandboxError> {
-    let Some(Owner { uid, gid }) = owner else { return Ok(()) };
+fn set_owner(file: impl AsFd, path: &Path, owner: Option<FileOwner>) -> Result<(), SandboxError> {
+    let Some(FileOwner { uid, gid }) = owner else { return Ok(()) };
     fchown(file, Some(uid), Some(gid)).map_err(|source| SandboxError::Own {
         path: path.to_owned(),
         uid,
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn creates_sandbox_with_mesos_layout_and_owner() {
         let work = tempfile::tempdir().expect("tempdir");
-        let owner = Owner { uid: 65534, gid: 65534 };
+        let owner = FileOwner { uid: 65534, gid: 65534 };
         let first = Sandbox::create(work.path(), &of("c1"), Some(owner)).expect("create");
         assert_eq!(
             first.path,

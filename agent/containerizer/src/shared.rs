@@ -12,8 +12,8 @@ use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::accounts::{Accounts, Holder};
-use crate::cgroups::{Cgroups, ContainerCgroup, Facts};
+use crate::accounts::{AccountOwner, Accounts};
+use crate::cgroups::{CgroupMounts, Cgroups, ContainerCgroup};
 use crate::checks::Checks;
 use crate::container::Containers;
 use crate::fetcher::{self, Fetcher};
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) accounts: Accounts,
     /// The containers that recovery found, kept until the end of the agent's startup. eBPF accounting is then
     /// initialized with this list.
-    pub(crate) recovered_accounts: Mutex<Vec<(Holder, ContainerCgroup, Grant)>>,
+    pub(crate) recovered_accounts: Mutex<Vec<(AccountOwner, ContainerCgroup, Grant)>>,
     pub(crate) device_guard: OnceLock<DeviceGuard>,
     pub(crate) isolators: Isolators,
     pub(crate) sandboxes: Sandboxes,
@@ -86,7 +86,7 @@ impl Shared {
         }
         let isolators = Isolators::parse(&config.isolation, &config.isolation_options)
             .map_err(StartError::Isolation)?;
-        let facts = Facts::probe().map_err(StartError::Facts)?;
+        let facts = CgroupMounts::probe().map_err(StartError::Facts)?;
         let cgroups = Cgroups::open(&facts, &config.cgroups_root, &isolators.controllers())
             .map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);

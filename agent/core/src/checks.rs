@@ -33,7 +33,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{FrameworkId, Now};
 
-use self::health::{Health, Verdict};
+use self::health::{Health, HealthAction};
 use self::schedule::Schedule;
 pub(crate) use self::status::empty_status;
 use self::status::status_of;
@@ -57,7 +57,7 @@ pub(crate) struct Checks {
 }
 
 /// The action to take after a check has finished: nothing, or a status update and possibly a kill of the task.
-pub(crate) enum Finding {
+pub(crate) enum CheckAction {
     Unchanged,
     Report { message: Option<String>, kill: bool },
 }
@@ -72,7 +72,7 @@ impl Checks {
         latest: Option<&v1::TaskStatus>,
         failures: u32,
     ) -> Option<Checks> {
-        let started = Started { now, elapsed };
+        let started = CommandStart { now, elapsed };
         let healthy = latest.and_then(|latest| latest.healthy);
         let check_status = latest
             .and_then(|latest| latest.check_status)
@@ -149,7 +149,7 @@ impl Checks {
         info: &v1::TaskInfo,
         kind: CheckKind,
         outcome: &CheckOutcome,
-    ) -> Option<Finding> {
+    ) -> Option<CheckAction> {
         self.schedule_mut(kind)?.finish(now)?;
         Some(match kind {
             CheckKind::Health => self.evaluate_health(now, outcome),
@@ -157,29 +157,29 @@ impl Checks {
         })
     }
 
-    fn evaluate_health(&mut self, now: Now, outcome: &CheckOutcome) -> Finding {
+    fn evaluate_health(&mut self, now: Now, outcome: &CheckOutcome) -> CheckAction {
         let (Some(result), Some((_, health))) = (outcome.verdict(), &mut self.health) else {
-            return Finding::Unchanged;
+            return CheckAction::Unchanged;
         };
         let verdict = health.evaluate(now, result.is_ok());
-        if verdict == Verdict::Nothing {
-            return Finding::Unchanged;
+        if verdict == HealthAction::Nothing {
+            return CheckAction::Unchanged;
         }
         self.healthy = Some(result.is_ok());
         let message = result.err().map(|cause| match health.failures() {
             1 => format!("The health check failed: {cause}"),
             failures => format!("The health check failed {failures} times in a row: {cause}"),
         });
-        Finding::Report { message, kill: verdict == Verdict::Kill }
+        CheckAction::Report { message, kill: verdict == HealthAction::Kill }
     }
 
-    fn evaluate_check(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> Finding {
+    fn evaluate_check(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> CheckAction {
         let status = info.check.as_ref().and_then(|check| status_of(check, outcome));
         if status.is_none() || status == self.check_status {
-            return Finding::Unchanged;
+            return CheckAction::Unchanged;
         }
         self.check_status = status;
-        Finding::Report { message: None, kill: false }
+        CheckAction::Report { message: None, kill: false }
     }
 
     /// Returns a copy of the status `latest` with the current check results, or `None` if the task is not running.
@@ -220,12 +220,12 @@ impl Checks {
 /// The start time of a command, stored as the time elapsed until `now`. A monotonic timestamp would not work, because
 /// the command may have started before this agent process.
 #[derive(Clone, Copy, Debug)]
-struct Started {
+struct CommandStart {
     now: Now,
     elapsed: Duration,
 }
 
-impl Started {
+impl CommandStart {
     /// Returns the time on the monotonic clock that is `seconds` after the command's start, or the current time if that
     /// is later.
     fn plus(self, seconds: f64) -> u64 {

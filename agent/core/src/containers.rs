@@ -7,21 +7,22 @@ mod table;
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{
-    ContainerEvent, ContainerSpec, Ending, Limitation, Observed, Workload, short_principal,
+    CommandExit, ContainerEvent, ContainerSpec, Limitation, ObservedState, Workload,
+    short_principal,
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{ContainerId, ExecutorId, Now, Resource, Resources};
 
 pub(crate) use self::orphans::Orphans;
-pub(crate) use self::table::{Containers, Owner, Process};
+pub(crate) use self::table::{ContainerOwner, Containers, Process};
 use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::identity::Startup;
 use crate::tasks::Failure;
 
 impl Core {
-    pub(crate) fn add_container(&mut self, owner: Owner) -> ContainerId {
+    pub(crate) fn add_container(&mut self, owner: ContainerOwner) -> ContainerId {
         let id = ContainerId::from(self.ids.next_uuid().to_string());
         self.containers.add(id.clone(), owner);
         id
@@ -36,10 +37,10 @@ impl Core {
         resources: Resources,
     ) {
         let (framework_id, executor_id) = match self.containers.owner(&id) {
-            Some(Owner::Task((framework, task))) => {
+            Some(ContainerOwner::Task((framework, task))) => {
                 (framework.clone(), ExecutorId::new(task.as_str()))
             }
-            Some(Owner::Executor(key)) => key.clone(),
+            Some(ContainerOwner::Executor(key)) => key.clone(),
             None => return,
         };
         let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
@@ -59,13 +60,13 @@ impl Core {
 
     pub(crate) fn container_record(&self, id: &ContainerId) -> Option<Change> {
         let resources = match self.containers.owner(id)? {
-            Owner::Task(key) => self
+            ContainerOwner::Task(key) => self
                 .tasks
                 .get(key)
                 .map(|task| task.spec().resources_for_record())
                 .unwrap_or_default(),
             // Use the executor's summed resources, so that a volume that several tasks share is recorded only once.
-            Owner::Executor(key) => {
+            ContainerOwner::Executor(key) => {
                 self.executor_resources(key).iter().map(Resource::to_proto).collect()
             }
         };
@@ -95,7 +96,7 @@ impl Core {
                 self.container_launch_failed(now, &container, &message);
             }
             ContainerEvent::Updated { container, grant, result } => {
-                if let Some(Owner::Executor(key)) = self.live_owner(&container) {
+                if let Some(ContainerOwner::Executor(key)) = self.live_owner(&container) {
                     self.executor_resized(&key, grant, result);
                 }
             }
@@ -103,7 +104,7 @@ impl Core {
                 self.container_limited(&container, limitation);
             }
             ContainerEvent::Checked { container, kind, outcome } => {
-                if let Some(Owner::Task(key)) = self.live_owner(&container) {
+                if let Some(ContainerOwner::Task(key)) = self.live_owner(&container) {
                     self.check_finished(now, &key, kind, &outcome);
                 }
             }
@@ -115,7 +116,7 @@ impl Core {
     }
 
     /// Returns the task or executor that runs in the container, or `None` if that task or executor has ended.
-    fn live_owner(&self, id: &ContainerId) -> Option<Owner> {
+    fn live_owner(&self, id: &ContainerId) -> Option<ContainerOwner> {
         let owner = self.containers.owner(id)?;
         (owner.current_container(&self.tasks, &self.executors) == Some(id)).then(|| owner.clone())
     }
@@ -124,8 +125,10 @@ impl Core {
         self.containers.set_started(id, process);
         let Some(record) = self.container_record(id) else { return };
         match self.live_owner(id) {
-            Some(Owner::Task(key)) => self.command_started(now, &key, process.pid, vec![record]),
-            Some(Owner::Executor(key)) => {
+            Some(ContainerOwner::Task(key)) => {
+                self.command_started(now, &key, process.pid, vec![record])
+            }
+            Some(ContainerOwner::Executor(key)) => {
                 self.output.persist(vec![record]);
                 self.executor_started(&key, process.pid);
             }
@@ -143,10 +146,10 @@ impl Core {
 
     pub(crate) fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
         match self.live_owner(id) {
-            Some(Owner::Task(key)) => {
+            Some(ContainerOwner::Task(key)) => {
                 self.update_task(&key, |task| task.note_limitation(limitation));
             }
-            Some(Owner::Executor(key)) => {
+            Some(ContainerOwner::Executor(key)) => {
                 self.executors.update(&key, |executor| executor.note_limitation(limitation));
             }
             None => {}
@@ -154,7 +157,7 @@ impl Core {
         self.containers.destroy(id, &mut self.output);
     }
 
-    pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: Ending) {
+    pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: CommandExit) {
         self.end_owner(now, id, ending);
         // The command has exited. Destroy the container to kill leftover processes and remove its cgroups.
         self.containers.destroy(id, &mut self.output);
@@ -167,7 +170,7 @@ impl Core {
         }
         // The container sends no events after `Destroyed`, so end its task or executor now if that is still live.
         if self.containers.pid(id).is_some() {
-            self.end_owner(now, id, Ending::Unknown);
+            self.end_owner(now, id, CommandExit::Unknown);
         } else {
             self.end_unstarted_owner(
                 now,
@@ -179,10 +182,10 @@ impl Core {
         self.finish_departure_if_idle();
     }
 
-    fn end_owner(&mut self, now: Now, id: &ContainerId, ending: Ending) {
+    fn end_owner(&mut self, now: Now, id: &ContainerId, ending: CommandExit) {
         match self.live_owner(id) {
-            Some(Owner::Task(key)) => self.command_exited(now, &key, ending),
-            Some(Owner::Executor(key)) => self.executor_exited(now, &key, ending),
+            Some(ContainerOwner::Task(key)) => self.command_exited(now, &key, ending),
+            Some(ContainerOwner::Executor(key)) => self.executor_exited(now, &key, ending),
             None => {}
         }
     }
@@ -193,10 +196,10 @@ impl Core {
             format!("Failed to launch container: {cause}"),
         );
         match self.live_owner(id) {
-            Some(Owner::Task(key)) => self.command_launch_failed(now, &key, &failure),
-            Some(Owner::Executor(key)) => {
+            Some(ContainerOwner::Task(key)) => self.command_launch_failed(now, &key, &failure),
+            Some(ContainerOwner::Executor(key)) => {
                 self.executors.update(&key, |executor| executor.fail(failure));
-                self.executor_exited(now, &key, Ending::Unknown);
+                self.executor_exited(now, &key, CommandExit::Unknown);
             }
             None => {}
         }
@@ -208,7 +211,7 @@ impl Core {
         &mut self,
         record: ContainerRecord,
         startup: Startup,
-        observed: &BTreeMap<ContainerId, Observed>,
+        observed: &BTreeMap<ContainerId, ObservedState>,
     ) {
         if startup == Startup::Restart && record.boot_id == self.config.boot_id {
             return self.containers.recover(record);
@@ -221,7 +224,7 @@ impl Core {
 
     /// Destroys the containers that no live task or executor uses. This covers the containers in the checkpoint, and
     /// the containers that were only found on the host (`observed`).
-    pub(crate) fn destroy_orphans(&mut self, observed: &BTreeMap<ContainerId, Observed>) {
+    pub(crate) fn destroy_orphans(&mut self, observed: &BTreeMap<ContainerId, ObservedState>) {
         self.containers.destroy_unused(&self.tasks, &self.executors, &mut self.output);
         for id in observed.keys().filter(|id| !self.containers.contains(id)) {
             self.orphans.destroy(id, &mut self.output);

@@ -11,7 +11,7 @@ use crate::drain::DrainState;
 use crate::effect::{Effect, ViewChange};
 use crate::executors::Executors;
 use crate::frameworks::Frameworks;
-use crate::identity::Identity;
+use crate::identity::IdentityState;
 use crate::input::Input;
 use crate::link::Link;
 use crate::operations::Operations;
@@ -27,7 +27,7 @@ use crate::updates::Updates;
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: Config,
-    pub(crate) identity: Identity,
+    pub(crate) identity: IdentityState,
     pub(crate) link: Link,
     pub(crate) frameworks: Frameworks,
     pub(crate) tasks: Tasks,
@@ -52,7 +52,7 @@ impl Core {
     /// Creates an agent without tasks; [`Core::recover`] fills it from the checkpoint.
     pub(crate) fn empty(
         config: Config,
-        identity: Identity,
+        identity: IdentityState,
         operations: Operations,
         seed: [u64; 2],
         output: Output,

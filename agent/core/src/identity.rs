@@ -14,7 +14,7 @@ use crate::effect::{Change, ViewChange};
 use crate::output::Output;
 
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct IdentityState {
     /// The agent's description; `id` is set once a master has admitted the agent.
     info: v1::AgentInfo,
     boot_id: String,
@@ -33,7 +33,7 @@ pub(crate) enum Startup {
     Restart,
 }
 
-impl Identity {
+impl IdentityState {
     /// Decides whether the agent keeps its checkpointed id, and checkpoints the result.
     pub(crate) fn recover(
         config: &Config,
@@ -42,7 +42,7 @@ impl Identity {
         output: &mut Output,
     ) -> Result<(Self, Startup), RecoverError> {
         let record = record.filter(|old| old.info.as_ref().is_some_and(|info| info.id.is_some()));
-        let mut identity = Identity {
+        let mut identity = IdentityState {
             info: config.info.clone(),
             boot_id: config.boot_id.clone(),
             highest_term: record.as_ref().map_or(0, |old| old.highest_term),

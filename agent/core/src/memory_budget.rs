@@ -41,7 +41,7 @@ impl<K: Ord + Clone> MemoryBudget<K> {
         }
     }
 
-    pub fn give_back(&mut self, holder: &K, bytes: usize) {
+    pub fn release(&mut self, holder: &K, bytes: usize) {
         let Some(own) = self.by_holder.get_mut(holder) else { return };
         let bytes = bytes.min(*own);
         *own -= bytes;
@@ -100,11 +100,11 @@ impl FrameworkBudget {
         }
     }
 
-    pub fn give_back(&mut self, framework: &FrameworkId, bytes: usize) {
+    pub fn release(&mut self, framework: &FrameworkId, bytes: usize) {
         let own = self.of(framework);
         let Some(charged) = self.charged.get(framework) else { return };
-        self.principals.give_back(charged, bytes.min(own));
-        self.frameworks.give_back(framework, bytes);
+        self.principals.release(charged, bytes.min(own));
+        self.frameworks.release(framework, bytes);
         if bytes >= own {
             self.charged.remove(framework);
         }
@@ -131,7 +131,7 @@ mod tests {
         assert!(budget.fits(&new, Some("other"), 400) && !budget.fits(&new, Some("other"), 401));
         assert!(budget.fits(&new, Some("greedy"), 9) && !budget.fits(&new, Some("greedy"), 10));
         for framework in &greedy {
-            budget.give_back(framework, 10);
+            budget.release(framework, 10);
         }
         assert!(budget.charged.is_empty() && budget.principals.by_holder.is_empty());
     }
@@ -146,7 +146,7 @@ mod tests {
         }
         assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.of(&holder)), [400, 400, 333, 250, 10]);
         assert!(budget.taken < 5 * 1000);
-        budget.give_back(&0, 400);
+        budget.release(&0, 400);
         assert!(
             !budget.fits(&1, 1),
             "holder 1 is refused because the other holders use less memory"

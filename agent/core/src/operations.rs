@@ -19,7 +19,7 @@ use mezzo_proto::v1::OperationState;
 use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
 
 pub(crate) use self::table::Operations;
-use self::table::{Plan, Request};
+use self::table::{Request, ValidatedOperation};
 use crate::core::Core;
 use crate::effect::Effect;
 use crate::input::LinkId;
@@ -57,7 +57,10 @@ impl Core {
         }
     }
 
-    fn plan_operation(&self, info: &v1::offer::Operation) -> Result<Plan, OperationFailure> {
+    fn plan_operation(
+        &self,
+        info: &v1::offer::Operation,
+    ) -> Result<ValidatedOperation, OperationFailure> {
         if self.departure.has_begun() {
             let message = "the agent is leaving the cluster".to_owned();
             return Err((OperationState::OperationDropped, message));
@@ -83,7 +86,7 @@ impl Core {
                 return Err((OperationState::OperationFailed, message));
             }
         }
-        Ok(Plan { operation, total })
+        Ok(ValidatedOperation { operation, total })
     }
 
     /// Returns the id of a live task or an executor that uses the volume.
@@ -112,7 +115,7 @@ impl Core {
         &mut self,
         now: Now,
         request: Request,
-        outcome: Result<Plan, OperationFailure>,
+        outcome: Result<ValidatedOperation, OperationFailure>,
     ) {
         let (state, message, plan) = match outcome {
             Ok(plan) => (OperationState::OperationFinished, None, Some(plan)),

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::Observed;
+use mezzo_agent_container::ObservedState;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
     AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
@@ -20,7 +20,7 @@ use mezzo_types::{ContainerId, Now};
 use crate::config::Config;
 use crate::core::Core;
 use crate::descriptions::{DescriptionKey, Descriptions};
-use crate::identity::Identity;
+use crate::identity::IdentityState;
 use crate::identity::compatibility::RecoverError;
 use crate::operations::Operations;
 use crate::output::Output;
@@ -53,13 +53,17 @@ impl Core {
         now: Now,
         config: Config,
         mut checkpoint: Checkpoint,
-        observed: &BTreeMap<ContainerId, Observed>,
+        observed: &BTreeMap<ContainerId, ObservedState>,
         seed: [u64; 2],
     ) -> Result<Core, RecoverError> {
         let mut output = Output::new();
         let operations = Operations::new(&config, checkpoint.resources.as_ref())?;
-        let (identity, startup) =
-            Identity::recover(&config, checkpoint.identity, checkpoint.last_launch, &mut output)?;
+        let (identity, startup) = IdentityState::recover(
+            &config,
+            checkpoint.identity,
+            checkpoint.last_launch,
+            &mut output,
+        )?;
         let mut core = Core::empty(config, identity, operations, seed, output);
         core.statistics.recovery_errors = checkpoint.unreadable;
 

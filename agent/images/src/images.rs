@@ -12,8 +12,8 @@ use crate::image::Image;
 use crate::pull::{Flights, Pull, PullError, PullRequest};
 use crate::reference::Reference;
 use crate::store::{
-    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, Pruned, RemoveError,
-    StoreError,
+    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary,
+    RemoveError, StoreError,
 };
 use crate::sync::{blocking, lock};
 
@@ -137,9 +137,9 @@ impl Images {
     ///
     /// # Errors
     /// Fails if the store cannot be opened or written.
-    pub fn prune(&self, excluded: &[Reference]) -> Result<Pruned, StoreError> {
+    pub fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
         let excluded = Vec::from_iter(excluded.iter().map(|image| self.qualify(image.clone())));
-        self.existing_store()?.map_or(Ok(Pruned::default()), |store| store.prune(&excluded))
+        self.existing_store()?.map_or(Ok(PruneSummary::default()), |store| store.prune(&excluded))
     }
 
     /// Runs garbage collection. Removes the least recently used images and cached files until

@@ -60,6 +60,6 @@ pub use manifest::ManifestError;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
-pub use store::{CacheError, CachedFile, ImageSummary, Pruned, RemoveError, StoreError};
+pub use store::{CacheError, CachedFile, ImageSummary, PruneSummary, RemoveError, StoreError};
 pub use unpack::{UnpackError, UnpackLimits, unpack};
 pub use users::{ImageUser, UserError};

@@ -25,7 +25,7 @@ use crate::store::{Access, ImageStore, Layer};
 use crate::sync::blocking;
 use crate::users::Accounts;
 use pipeline::Pipeline;
-use source::{Plan, Source};
+use source::{PullPlan, Source};
 
 /// One pull of an image. Concurrent requests for the same image wait for the same pull.
 pub(crate) struct Pull {
@@ -84,7 +84,7 @@ impl Pull {
     async fn install(
         &self,
         key: &ImageKey,
-        plan: &Plan,
+        plan: &PullPlan,
         reporter: &Reporter,
     ) -> Result<Image, PullError> {
         if plan.missing_bytes(&self.store) >= self.store.space()?.total {
@@ -108,7 +108,7 @@ impl Pull {
     async fn attempt(
         &self,
         key: &ImageKey,
-        plan: &Plan,
+        plan: &PullPlan,
         reporter: &Reporter,
     ) -> Result<Image, PullError> {
         reporter.start(plan.total_bytes(), plan.steps.len());
@@ -119,7 +119,7 @@ impl Pull {
         self.commit(Arc::new(content)).await
     }
 
-    fn disk_full<T>(&self, plan: &Plan) -> Result<T, PullError> {
+    fn disk_full<T>(&self, plan: &PullPlan) -> Result<T, PullError> {
         Err(PullError::DiskFull {
             directory: self.config.directory.clone(),
             download_bytes: plan.missing_bytes(&self.store),

@@ -30,7 +30,7 @@ use mezzo_store::Store;
 pub(crate) use blobs::{Blob, BlobFile, Origin};
 pub(crate) use catalog::Access;
 pub use catalog::ImageSummary;
-pub use collection::Pruned;
+pub use collection::PruneSummary;
 pub use error::{CacheError, RemoveError, StoreError};
 pub use files::CachedFile;
 pub(crate) use layers::Layer;

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 pub use error::UnpackError;
 pub(crate) use merged_view::MergedView;
 pub(crate) use path::clean;
-pub(crate) use stream::{Expected, check_cancelled, read_layer};
+pub(crate) use stream::{LayerExpectations, check_cancelled, read_layer};
 pub(crate) use tar_reader::{Kind, TarReader};
 
 use layer::LayerWriter;

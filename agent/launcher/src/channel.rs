@@ -47,7 +47,7 @@ pub enum ReceiveError {
 }
 
 /// A message with its descriptors, or `None` if the peer closed the connection.
-pub type Received<M> = Option<(M, Vec<OwnedFd>)>;
+pub type ReceivedMessage<M> = Option<(M, Vec<OwnedFd>)>;
 
 /// Sends a message that may be large, and waits until the socket takes it.
 pub fn send_message(
@@ -89,7 +89,7 @@ pub fn receive_message<M: Message + Default>(
     socket: BorrowedFd<'_>,
     buffer: &mut [u8],
     wait: bool,
-) -> Result<Received<M>, ReceiveError> {
+) -> Result<ReceivedMessage<M>, ReceiveError> {
     let (packet, descriptors) = receive_whole(socket, buffer, wait)?;
     parse_packet(packet, descriptors)
 }
@@ -111,7 +111,7 @@ pub fn receive_whole<'a>(
 pub fn parse_packet<M: Message + Default>(
     packet: &[u8],
     mut descriptors: Vec<OwnedFd>,
-) -> Result<Received<M>, ReceiveError> {
+) -> Result<ReceivedMessage<M>, ReceiveError> {
     match packet {
         [] => Ok(None),
         [INLINE, body @ ..] => {
@@ -156,7 +156,7 @@ mod tests {
             .expect("socketpair")
     }
 
-    fn receive(socket: &OwnedFd) -> Result<Received<Request>, ReceiveError> {
+    fn receive(socket: &OwnedFd) -> Result<ReceivedMessage<Request>, ReceiveError> {
         receive_message(socket.as_fd(), &mut [0; PACKET_BUFFER], true)
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    Keep, Parent, bring_loopback_up, execute, fork, fork_beside, kill_unless_exec_within,
+    KeptFds, Parent, bring_loopback_up, execute, fork, fork_beside, kill_unless_exec_within,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -20,7 +20,7 @@ use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
 
 use crate::enter::{EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
 use crate::{file_systems, rootfs, secrets};
 
@@ -48,14 +48,14 @@ pub(crate) struct ChildContext {
 
 /// Forks the first process of a container. The process reports the outcome to `status`.
 pub(crate) fn start(
-    plan: &Plan,
+    plan: &ExecPlan,
     child_context: &ChildContext,
     status: BorrowedFd<'_>,
 ) -> io::Result<i32> {
     let mut keep = plan.descriptors();
     keep.extend([child_context.init.as_fd(), status]);
     let child = || run(plan, child_context, status);
-    fork(Parent::This, clone_flags(plan.spec.namespaces()), Keep::only(&keep), child)
+    fork(Parent::This, clone_flags(plan.spec.namespaces()), KeptFds::only(&keep), child)
 }
 
 /// Returns the namespaces to create at the fork. The process creates its mount namespace later, in [`prepare`].
@@ -69,7 +69,7 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
 
 /// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in the new namespaces
 /// that [`clone_flags`] selects. Returns only after a failure, which it writes to the pipe `status`.
-pub(crate) fn run(plan: &Plan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
+pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
     if let Err(failure) = prepare(plan, child_context) {
         report(status, failure);
         return 255;
@@ -102,8 +102,8 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// The order of the steps matters. The process joins its cgroups first, so that the container's limits apply to all
 /// later work. Mounts need root. The user and group ids change last, because that gives up the privileges that the
 /// earlier steps need.
-fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
-    let Plan { spec, files, .. } = plan;
+fn prepare(plan: &ExecPlan, child_context: &ChildContext) -> Result<(), Failure> {
+    let ExecPlan { spec, files, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
     join(&files.cgroup_procs)?;
@@ -217,7 +217,8 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         } else {
             &plan.environment
         };
-        fork_beside(plan.pidfd.as_fd(), || beside(plan, environment, child_context)).map_err(failed)
+        fork_beside(plan.pidfd.as_fd(), || run_in_namespaces(plan, environment, child_context))
+            .map_err(failed)
     };
     match entered() {
         Ok(_) => 0,
@@ -243,7 +244,11 @@ fn oom_score_of(process: &Path) -> io::Result<u32> {
 
 /// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the
 /// container's namespaces.
-fn beside(plan: &EnterPlan, environment: &[CString], child_context: &ChildContext) -> i32 {
+fn run_in_namespaces(
+    plan: &EnterPlan,
+    environment: &[CString],
+    child_context: &ChildContext,
+) -> i32 {
     let prepared = || {
         // Start a new timer, because a fork inherits no timers. Do so first: the task can signal this process as soon
         // as it has the task's user or user namespace.

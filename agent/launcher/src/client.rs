@@ -13,11 +13,11 @@ use nix::sys::socket::{Shutdown, shutdown};
 
 use crate::channel::{PACKET_BUFFER, receive_message, send_message};
 use crate::container::{Container, Event, container_of, event_of};
-use crate::enter::Enter;
+use crate::enter::EnterSpec;
 use crate::features::{Features, explain_refusal};
 use crate::launch_files::LaunchFiles;
 use crate::socket::connect_to;
-use crate::wire::{Body, Call, ContainerCall, Empty, Notice, RefusalCode, Request};
+use crate::wire::{Body, Call, ContainerCall, Empty, LauncherMessage, RefusalCode, Request};
 
 /// Failure of a call to the launcher.
 #[derive(Debug, thiserror::Error)]
@@ -52,30 +52,30 @@ type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
 
 /// Identity of the running launcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct LauncherInfo {
     pub pid: i32,
     /// Version of the format in which the launcher passes its state to the new binary during an in-place upgrade.
     pub format: u32,
 }
 
-enum Waiting {
+enum PendingCall {
     Done(Callback<i32>),
-    Hello(Callback<Identity>),
+    Hello(Callback<LauncherInfo>),
     Listing(Vec<Container>, Callback<Vec<Container>>),
 }
 
-impl Waiting {
+impl PendingCall {
     fn fail(self, error: ClientError) {
         match self {
-            Waiting::Done(callback) => callback(Err(error)),
-            Waiting::Hello(callback) => callback(Err(error)),
-            Waiting::Listing(_, callback) => callback(Err(error)),
+            PendingCall::Done(callback) => callback(Err(error)),
+            PendingCall::Hello(callback) => callback(Err(error)),
+            PendingCall::Listing(_, callback) => callback(Err(error)),
         }
     }
 }
 
 /// Calls that wait for a reply; `None` once the connection is closed.
-type Calls = Arc<Mutex<Option<HashMap<u64, Waiting>>>>;
+type Calls = Arc<Mutex<Option<HashMap<u64, PendingCall>>>>;
 
 /// A connection to the launcher. A dedicated thread reads replies and events.
 ///
@@ -98,11 +98,11 @@ impl LauncherClient {
         on_event: impl FnMut(Event) + Send + 'static,
     ) -> Outcome<LauncherClient> {
         let wrap = |source| ClientError::Connect { path: path.to_owned(), source };
-        Self::over(connect_to(path).map_err(wrap)?, on_event).map_err(wrap)
+        Self::from_socket(connect_to(path).map_err(wrap)?, on_event).map_err(wrap)
     }
 
     /// Works like [`connect`](Self::connect), but takes a connected socket.
-    pub(crate) fn over(
+    pub(crate) fn from_socket(
         socket: OwnedFd,
         on_event: impl FnMut(Event) + Send + 'static,
     ) -> io::Result<LauncherClient> {
@@ -139,14 +139,14 @@ impl LauncherClient {
         done: impl FnOnce(Outcome<i32>) + Send + 'static,
     ) {
         spec.features = Features::required_by(&spec).0;
-        self.request(Call::Launch(spec), &files.descriptors(), Waiting::Done(Box::new(done)));
+        self.request(Call::Launch(spec), &files.descriptors(), PendingCall::Done(Box::new(done)));
     }
 
     /// Runs a command in an existing container. Returns once the launcher has accepted the request. The outcome is
     /// reported on the request's socket.
-    pub fn enter(&self, enter: &Enter<'_>) -> Outcome<()> {
+    pub fn enter(&self, enter: &EnterSpec<'_>) -> Outcome<()> {
         wait(|callback| {
-            self.request(enter.call(), &enter.descriptors(), Waiting::Done(callback));
+            self.request(enter.call(), &enter.descriptors(), PendingCall::Done(callback));
         })
         .map(|_| ())
     }
@@ -154,7 +154,7 @@ impl LauncherClient {
     /// Lists the containers, ordered by id. An ended container stays in the list until `forget` is called for it.
     pub fn list(&self) -> Outcome<Vec<Container>> {
         wait(|callback| {
-            self.request(Call::List(Empty {}), &[], Waiting::Listing(Vec::new(), callback));
+            self.request(Call::List(Empty {}), &[], PendingCall::Listing(Vec::new(), callback));
         })
     }
 
@@ -177,8 +177,8 @@ impl LauncherClient {
 
     /// Returns the launcher's pid and the version of its state format. An old launcher that does not support in-place
     /// upgrades refuses this call with `Invalid`.
-    pub fn hello(&self) -> Outcome<Identity> {
-        wait(|callback| self.request(Call::Hello(Empty {}), &[], Waiting::Hello(callback)))
+    pub fn hello(&self) -> Outcome<LauncherInfo> {
+        wait(|callback| self.request(Call::Hello(Empty {}), &[], PendingCall::Hello(callback)))
     }
 
     /// Upgrades the launcher in place by making it exec `program`. The new launcher inherits all connections and
@@ -186,14 +186,14 @@ impl LauncherClient {
     /// [`Launcher::upgrade`](crate::Launcher::upgrade) also checks beforehand that `program` is compatible.
     pub fn upgrade(&self, program: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::Upgrade(Empty {});
-        wait(|callback| self.request(call, &[program], Waiting::Done(callback))).map(|_| ())
+        wait(|callback| self.request(call, &[program], PendingCall::Done(callback))).map(|_| ())
     }
 
     /// Makes the launcher keep `socket` open until the launcher exits or this call passes another socket. This stops
     /// other processes from taking the agent's port while the agent is down.
     pub fn hold_port(&self, socket: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::HoldPort(Empty {});
-        wait(|callback| self.request(call, &[socket], Waiting::Done(callback))).map(|_| ())
+        wait(|callback| self.request(call, &[socket], PendingCall::Done(callback))).map(|_| ())
     }
 
     /// Stops the launcher. The launcher refuses with `Running` while a container is running.
@@ -207,10 +207,10 @@ impl LauncherClient {
     }
 
     fn simple(&self, call: Call) -> Outcome<()> {
-        wait(|callback| self.request(call, &[], Waiting::Done(callback))).map(|_| ())
+        wait(|callback| self.request(call, &[], PendingCall::Done(callback))).map(|_| ())
     }
 
-    fn request(&self, call: Call, descriptors: &[BorrowedFd<'_>], waiting: Waiting) {
+    fn request(&self, call: Call, descriptors: &[BorrowedFd<'_>], waiting: PendingCall) {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
         match lock(&self.calls).as_mut() {
             Some(calls) => {
@@ -283,12 +283,14 @@ fn wait<T: Send + 'static>(ask: impl FnOnce(Callback<T>)) -> Outcome<T> {
 fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
     let mut buffer = vec![0; PACKET_BUFFER];
     // An undecodable message ends the connection.
-    while let Ok(Some((notice, _))) = receive_message::<Notice>(socket.as_fd(), &mut buffer, true) {
+    while let Ok(Some((notice, _))) =
+        receive_message::<LauncherMessage>(socket.as_fd(), &mut buffer, true)
+    {
         // Skip message types of newer launchers.
         let Some(body) = notice.body else { continue };
         match body {
             Body::Done(done) => {
-                if let Some(Waiting::Done(callback)) = take(calls, done.sequence) {
+                if let Some(PendingCall::Done(callback)) = take(calls, done.sequence) {
                     callback(Ok(done.pid));
                 }
             }
@@ -301,19 +303,20 @@ fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
                 }
             }
             Body::Hello(hello) => {
-                if let Some(Waiting::Hello(callback)) = take(calls, hello.sequence) {
-                    callback(Ok(Identity { pid: hello.pid, format: hello.format }));
+                if let Some(PendingCall::Hello(callback)) = take(calls, hello.sequence) {
+                    callback(Ok(LauncherInfo { pid: hello.pid, format: hello.format }));
                 }
             }
             Body::Listing(part) => {
-                let Some(Waiting::Listing(mut list, callback)) = take(calls, part.sequence) else {
+                let Some(PendingCall::Listing(mut list, callback)) = take(calls, part.sequence)
+                else {
                     continue;
                 };
                 list.extend(part.containers.into_iter().filter_map(container_of));
                 if part.last {
                     callback(Ok(list));
                 } else if let Some(calls) = lock(calls).as_mut() {
-                    calls.insert(part.sequence, Waiting::Listing(list, callback));
+                    calls.insert(part.sequence, PendingCall::Listing(list, callback));
                 }
             }
             body @ (Body::Started(_) | Body::LaunchFailed(_) | Body::Exited(_)) => {
@@ -331,6 +334,6 @@ fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
     on_event(Event::Disconnected);
 }
 
-fn take(calls: &Calls, sequence: u64) -> Option<Waiting> {
+fn take(calls: &Calls, sequence: u64) -> Option<PendingCall> {
     lock(calls).as_mut().and_then(|calls| calls.remove(&sequence))
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use mezzo_agent_container::Confinement;
-use mezzo_agent_sys::{Forbidden, attach_mount, copy_mount, forbid};
+use mezzo_agent_sys::{MountRestriction, attach_mount, copy_mount, forbid};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
@@ -77,7 +77,7 @@ impl ConfinementPlan {
     /// Applies the plan. Must run in the container's mount namespace, with the sandbox as working directory.
     pub fn apply(&self) -> io::Result<()> {
         for path in &self.read_only {
-            ignore_missing(forbid(path, Forbidden::Writing))?;
+            ignore_missing(forbid(path, MountRestriction::Writing))?;
         }
         protect_proc()?;
         self.cover()
@@ -99,9 +99,9 @@ impl ConfinementPlan {
         mkdir(empty.as_slice(), READABLE)?;
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
-        forbid(&self.sandboxes, Forbidden::Writing)?;
+        forbid(&self.sandboxes, MountRestriction::Writing)?;
         attach_mount(own.as_fd(), &self.sandbox)?;
-        forbid(&self.sandbox, Forbidden::Privileges)?;
+        forbid(&self.sandbox, MountRestriction::Privileges)?;
         chdir(self.sandbox.as_c_str())?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
             // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount inherits the read-only
@@ -120,7 +120,7 @@ impl ConfinementPlan {
         }
         for (path, volume) in self.volumes.iter().zip(volumes) {
             attach_mount(volume.as_fd(), path)?;
-            forbid(path, Forbidden::Privileges)?;
+            forbid(path, MountRestriction::Privileges)?;
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ impl ConfinementPlan {
 /// Makes the host-wide parts of `/proc` read-only.
 pub(crate) fn protect_proc() -> io::Result<()> {
     MACHINE.iter().try_for_each(|path| {
-        ignore_missing(bind(path, path).and_then(|()| forbid(path, Forbidden::Writing)))
+        ignore_missing(bind(path, path).and_then(|()| forbid(path, MountRestriction::Writing)))
     })
 }
 

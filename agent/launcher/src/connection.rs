@@ -12,7 +12,7 @@ const MAX_WAITING: usize = 4 * 1024 * 1024;
 
 /// The connection must be closed: the client reads too slowly, or has disconnected.
 #[derive(Debug)]
-pub(crate) struct Lost(pub String);
+pub(crate) struct ConnectionLost(pub String);
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -35,12 +35,12 @@ impl Connection {
     }
 
     /// Records that the client has sent a request.
-    pub fn asked(&mut self) {
+    pub fn mark_request_received(&mut self) {
         self.has_asked = true;
     }
 
     /// Returns whether the client has sent any request.
-    pub fn has_asked(&self) -> bool {
+    pub fn has_sent_request(&self) -> bool {
         self.has_asked
     }
 
@@ -55,17 +55,17 @@ impl Connection {
     }
 
     /// Sends the packet, or queues it if the socket is full or other packets are queued.
-    pub fn send(&mut self, packet: Vec<u8>) -> Result<(), Lost> {
+    pub fn send(&mut self, packet: Vec<u8>) -> Result<(), ConnectionLost> {
         if self.waiting.is_empty() {
             match send_packet(self.socket.as_fd(), &packet, &[], false) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(Lost(error.to_string())),
+                Err(error) => return Err(ConnectionLost(error.to_string())),
             }
         }
         self.waiting_bytes += packet.len();
         if self.waiting_bytes > MAX_WAITING {
-            return Err(Lost(format!(
+            return Err(ConnectionLost(format!(
                 "the client reads too slowly: more than {MAX_WAITING} bytes are queued for it"
             )));
         }
@@ -74,7 +74,7 @@ impl Connection {
     }
 
     /// Sends queued packets until the queue is empty or the socket's send buffer is full.
-    pub fn flush(&mut self) -> Result<(), Lost> {
+    pub fn flush(&mut self) -> Result<(), ConnectionLost> {
         while let Some(packet) = self.waiting.front() {
             match send_packet(self.socket.as_fd(), packet, &[], false) {
                 Ok(()) => {
@@ -82,7 +82,7 @@ impl Connection {
                     self.waiting.pop_front();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => return Err(Lost(error.to_string())),
+                Err(error) => return Err(ConnectionLost(error.to_string())),
             }
         }
         Ok(())
@@ -124,7 +124,8 @@ mod tests {
         }
         assert!(!connection.is_waiting());
         assert_eq!(connection.waiting_bytes, 0);
-        let Lost(reason) = (0..).find_map(|n| connection.send(packet(n)).err()).expect("lost");
+        let ConnectionLost(reason) =
+            (0..).find_map(|n| connection.send(packet(n)).err()).expect("lost");
         assert!(reason.contains("reads too slowly"), "{reason}");
     }
 }

@@ -8,7 +8,7 @@
 use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 use prost::bytes::Bytes;
 
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::wire::EnterCall;
 
 /// The settings that a container's command was launched with. Later versions read this message from files and during
@@ -48,7 +48,7 @@ pub struct CommandContext {
 }
 
 impl CommandContext {
-    pub(crate) fn of(plan: &Plan) -> CommandContext {
+    pub(crate) fn of(plan: &ExecPlan) -> CommandContext {
         let variables = plan.environment.iter().map(|variable| variable.as_bytes_with_nul());
         let environment = variables.collect::<Vec<_>>().concat();
         CommandContext { environment, ..CommandContext::without_environment(&plan.spec) }

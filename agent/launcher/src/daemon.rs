@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_sys::{
-    Keep, Parent, default_signals, executable_memfd, fork, inherited_descriptors,
+    KeptFds, Parent, default_signals, executable_memfd, fork, inherited_descriptors,
 };
 use nix::sched::CloneFlags;
 use nix::sys::prctl::{set_dumpable, set_name};
@@ -120,7 +120,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
             1
         }
     };
-    fork(Parent::This, CloneFlags::empty(), Keep::all(), child)
+    fork(Parent::This, CloneFlags::empty(), KeptFds::all(), child)
         .map(|_| ())
         .map_err(ServeError::Daemon)
 }

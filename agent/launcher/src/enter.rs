@@ -22,7 +22,7 @@ use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
 /// A command to run in the namespaces of a live process.
 #[derive(Clone, Debug)]
-pub struct Enter<'a> {
+pub struct EnterSpec<'a> {
     /// See the same field of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
     pub program: OsString,
     pub arguments: Vec<OsString>,
@@ -49,14 +49,14 @@ pub struct Enter<'a> {
 #[derive(Clone, Debug)]
 pub enum RunAs {
     /// Runs the command with the user, restrictions and environment that the container with this id was launched with.
-    /// The variables in [`Enter`] take precedence. The request is refused with `Unknown` if the launcher has not stored
+    /// The variables in [`EnterSpec`] take precedence. The request is refused with `Unknown` if the launcher has not stored
     /// those settings, for example because an earlier launcher started the container.
     Container(String),
     /// Runs the command with this user and these restrictions.
     Context(CommandContext),
 }
 
-/// Creates a socket pair: the caller's non-blocking end, and the end for [`Enter::report`].
+/// Creates a socket pair: the caller's non-blocking end, and the end for [`EnterSpec::report`].
 pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let (own, report) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
@@ -91,7 +91,7 @@ impl CheckReport {
     }
 }
 
-impl Enter<'_> {
+impl EnterSpec<'_> {
     pub(crate) fn call(&self) -> Call {
         let bytes = |text: &OsString| text.as_bytes().to_vec();
         let mut call = EnterCall {
@@ -124,7 +124,7 @@ impl Enter<'_> {
     }
 }
 
-/// A validated [`Enter`] request.
+/// A validated [`EnterSpec`] request.
 #[derive(Debug)]
 pub(crate) struct EnterPlan {
     /// Arguments of `mezzo-init`.

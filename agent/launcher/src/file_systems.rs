@@ -13,7 +13,7 @@ use nix::unistd::write;
 use crate::child::errno_of;
 use crate::confinement::protect_proc;
 use crate::failure::{Failure, Step};
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::mounts::{OpenMount, Owners, path};
 use crate::overlay::Overlays;
 use crate::rootfs::NewRoot;
@@ -21,8 +21,8 @@ use crate::rootfs::NewRoot;
 /// Mounts the image, the volumes and the kernel's file systems, and hides what the container must not see.
 ///
 /// The working directory must be the sandbox. Afterwards it is the working directory of the command.
-pub(crate) fn set_up(plan: &Plan) -> Result<(), Failure> {
-    let Plan { spec, files, confinement, .. } = plan;
+pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
+    let ExecPlan { spec, files, confinement, .. } = plan;
     let user_namespace = files.user_namespace.as_ref().map(AsFd::as_fd);
     let root = if spec.user_namespace { HOST_ID_OF_ROOT } else { 0 };
     let owners = Owners { user: (spec.uid, spec.gid), root };
@@ -89,12 +89,12 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
 
 /// Returns the [`Failure`] for a volume that could not be mounted. Also writes the volume's path and the error to the
 /// command's stderr, because a [`Failure`] cannot hold a path.
-fn volume_failure(plan: &Plan, target: &Path, error: &io::Error) -> Failure {
+fn volume_failure(plan: &ExecPlan, target: &Path, error: &io::Error) -> Failure {
     print_error(plan, format_args!("cannot mount the volume at {target:?}: {error}"));
     Failure::new(Step::Volume, errno_of(error))
 }
 
-fn print_error(plan: &Plan, message: impl Display) {
+fn print_error(plan: &ExecPlan, message: impl Display) {
     let [_, _, stderr] = &plan.files.stdio;
     // Ignore a write error: the launch failure still reaches the launcher through the status pipe.
     let _ = write(stderr, format!("mezzo: {message}\n").as_bytes());

@@ -4,7 +4,7 @@ use std::os::fd::OwnedFd;
 
 use crate::channel::parse_packet;
 use crate::enter::EnterPlan;
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::wire::{Call, Request};
 
 /// Decodes and validates a client's packet as the launcher does. Returns `None` for an empty packet, which ends the
@@ -17,7 +17,7 @@ pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> Result<Option
     match received.map_err(|error| error.to_string())? {
         None => Ok(None),
         Some((Request { call, .. }, descriptors)) => match call.map(Call::current) {
-            Some(Call::Launch(call)) => Plan::new(call, descriptors).map(|_| Some(())),
+            Some(Call::Launch(call)) => ExecPlan::new(call, descriptors).map(|_| Some(())),
             Some(Call::Enter(call)) => EnterPlan::new(call, descriptors).map(|_| Some(())),
             _ => Ok(Some(())),
         },

@@ -25,7 +25,7 @@ const MAX_GROUPS: usize = 65_536;
 
 /// A validated launch request, converted to the form in which the forked child passes it to system calls.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct ExecPlan {
     /// The request, without the command line and the environment, which have moved to the fields below.
     pub spec: ProcessSpec,
     pub files: LaunchFiles<OwnedFd>,
@@ -39,9 +39,9 @@ pub(crate) struct Plan {
     pub devices: Option<OwnedFd>,
 }
 
-impl Plan {
+impl ExecPlan {
     /// Validates a request. The error is a message for the client.
-    pub fn new(mut spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> Result<Plan, String> {
+    pub fn new(mut spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> Result<ExecPlan, String> {
         check_spec(&spec)?;
         let files = LaunchFiles::received(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
@@ -52,10 +52,10 @@ impl Plan {
         let environment = texts("the environment", take(&mut spec.environment))?;
         let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
         let confinement = confinement.map(ConfinementPlan::new).transpose()?;
-        Ok(Plan { spec, files, arguments, environment, confinement, devices: None })
+        Ok(ExecPlan { spec, files, arguments, environment, confinement, devices: None })
     }
 
-    /// Returns the descriptors of the request, followed by that of [`Plan::devices`].
+    /// Returns the descriptors of the request, followed by that of [`ExecPlan::devices`].
     pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let mut descriptors = self.files.descriptors();
         descriptors.extend(self.devices.as_ref().map(AsFd::as_fd));
@@ -201,7 +201,7 @@ mod tests {
     fn check(change: impl FnOnce(&mut ProcessSpec), fragment: &str) {
         let mut call = call();
         change(&mut call);
-        let error = Plan::new(call, descriptors(5)).expect_err("must be refused");
+        let error = ExecPlan::new(call, descriptors(5)).expect_err("must be refused");
         assert!(error.contains(fragment), "{error}");
     }
 
@@ -223,24 +223,24 @@ mod tests {
 
     #[test]
     fn descriptors_are_counted_and_the_exit_file_must_be_readable() {
-        Plan::new(call(), descriptors(21)).expect("five and sixteen cgroups");
+        ExecPlan::new(call(), descriptors(21)).expect("five and sixteen cgroups");
         for count in [0, 4, 22] {
-            let error = Plan::new(call(), descriptors(count)).expect_err("wrong count");
+            let error = ExecPlan::new(call(), descriptors(count)).expect_err("wrong count");
             assert!(error.contains("descriptors"), "{error}");
         }
         let mut wrong = descriptors(4);
         let null = File::options().write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
-        let error = Plan::new(call(), wrong).expect_err("write only");
+        let error = ExecPlan::new(call(), wrong).expect_err("write only");
         assert!(error.contains("reading and writing"), "{error}");
         let mut wrong = descriptors(4);
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
-        let error = Plan::new(call(), wrong).expect_err("a device");
+        let error = ExecPlan::new(call(), wrong).expect_err("a device");
         assert!(error.contains("regular file"), "{error}");
         let mut wrong = descriptors(4);
         wrong.push(tempfile::tempfile().expect("file").into());
-        let error = Plan::new(call(), wrong).expect_err("an empty file");
+        let error = ExecPlan::new(call(), wrong).expect_err("an empty file");
         assert!(error.contains("8 bytes or more"), "{error}");
     }
 }

@@ -15,7 +15,7 @@
 //! of users to its children, so that nothing which hangs there can stop it from reaping.
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
-//! - [`Enter`], [`CheckReport`]: runs the command of a check in a container;
+//! - [`EnterSpec`], [`CheckReport`]: runs the command of a check in a container;
 //! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the launcher was killed;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
@@ -68,12 +68,12 @@ mod upgrade;
 mod wire;
 mod zygote;
 
-pub use client::{ClientError, Identity, LauncherClient};
+pub use client::{ClientError, LauncherClient, LauncherInfo};
 pub use container::{Container, ContainerState, Event};
 pub use context::CommandContext;
 pub use context_file::{read_context_file, write_context_file};
 pub use daemon::{ResumeConfig, ServeError, ServerConfig, resume, serve};
-pub use enter::{CheckReport, Enter, RunAs, check_socket};
+pub use enter::{CheckReport, EnterSpec, RunAs, check_socket};
 pub use exit_file::{create_exit_file, read_exit_file};
 pub use failure::{Failure, Step};
 pub use inspect::inspect_packet;

@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use mezzo_agent_container::{Mount, MountSource};
-use mezzo_agent_sys::{Forbidden, attach_mount_at, copy_mount, forbid_at, map_ids};
+use mezzo_agent_sys::{MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
@@ -99,9 +99,9 @@ impl<'a> OpenMount<'a> {
         if mount.source_inode != 0 && fstat(&source)?.st_ino != mount.source_inode {
             return Err(Errno::ESTALE.into());
         }
-        forbid_at(source.as_fd(), Forbidden::Privileges)?;
+        forbid_at(source.as_fd(), MountRestriction::Privileges)?;
         if mount.read_only {
-            forbid_at(source.as_fd(), Forbidden::Writing)?;
+            forbid_at(source.as_fd(), MountRestriction::Writing)?;
         }
         Ok(OpenMount { mount, source: Some(source) })
     }

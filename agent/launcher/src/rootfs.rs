@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
-use mezzo_agent_sys::{Forbidden, attach_beneath_root, attach_mount, copy_mount, forbid_at};
+use mezzo_agent_sys::{MountRestriction, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -55,9 +55,9 @@ impl<'a> NewRoot<'a> {
             host_devices: copy_if(spec.privileged, "/dev")?,
             host_shared_memory: copy_if(shares_ipc, "/dev/shm")?,
         };
-        forbid_at(new.sandbox.as_fd(), Forbidden::Privileges)?;
+        forbid_at(new.sandbox.as_fd(), MountRestriction::Privileges)?;
         if !spec.privileged {
-            forbid_at(new.cgroups.as_fd(), Forbidden::Writing)?;
+            forbid_at(new.cgroups.as_fd(), MountRestriction::Writing)?;
         }
         Ok(new)
     }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use mezzo_agent_container::ProcessSpec;
-use mezzo_agent_sys::{Keep, Parent, fork, reap, start_time};
+use mezzo_agent_sys::{KeptFds, Parent, fork, reap, start_time};
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::sched::CloneFlags;
@@ -26,23 +26,24 @@ use crate::channel::{
     PACKET_BUFFER, ReceiveError, inline_packet, is_inline, parse_packet, receive_whole,
 };
 use crate::child::{self, ChildContext, errno_of};
-use crate::connection::{Connection, Lost};
+use crate::connection::{Connection, ConnectionLost};
 use crate::container::{Container, ContainerState};
 use crate::context::CommandContext;
 use crate::devices::Devices;
 use crate::enter::EnterPlan;
 use crate::failure::{Report, parse_report};
 use crate::features::{Features, UNKNOWN_REQUEST};
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::log::{Chain, log_line};
 use crate::protocol;
 use crate::rate_limited_log::RateLimitedLog;
 use crate::state::FORMAT;
 use crate::table::Table;
 use crate::wire::{
-    Body, Call, Done, EnterCall, Hello, Listing, Notice, Record, RefusalCode, Refused, Request,
+    Body, Call, Done, EnterCall, ErrorReply, Hello, LauncherMessage, Listing, Record, RefusalCode,
+    Request,
 };
-use crate::zygote::{Bounds, Zygote, ZygoteError};
+use crate::zygote::{Zygote, ZygoteConfinement, ZygoteError};
 
 pub(crate) use upgrade::roll_back;
 
@@ -77,7 +78,7 @@ enum Source {
 }
 
 /// An answer to one request.
-enum Answer {
+enum CallReply {
     Done { pid: i32 },
     Hello,
     Listing,
@@ -85,9 +86,9 @@ enum Answer {
     Unsupported(Features),
 }
 
-impl From<(RefusalCode, String)> for Answer {
-    fn from((code, message): (RefusalCode, String)) -> Answer {
-        Answer::Refused { code, errno: 0, message }
+impl From<(RefusalCode, String)> for CallReply {
+    fn from((code, message): (RefusalCode, String)) -> CallReply {
+        CallReply::Refused { code, errno: 0, message }
     }
 }
 
@@ -317,7 +318,7 @@ impl Server {
                 }
             };
             if let Some(Source::Connection(connection)) = self.sources.get_mut(&token) {
-                connection.asked();
+                connection.mark_request_received();
             }
             mezzo_fault_points::hit!("launcher.request.received");
             let sequence = request.sequence;
@@ -326,31 +327,31 @@ impl Server {
         }
     }
 
-    fn handle(&mut self, requester: u64, request: Request, descriptors: Vec<OwnedFd>) -> Answer {
-        let done = Answer::Done { pid: 0 };
+    fn handle(&mut self, requester: u64, request: Request, descriptors: Vec<OwnedFd>) -> CallReply {
+        let done = CallReply::Done { pid: 0 };
         let call = request.call.map(Call::current);
         let unsupported = call.as_ref().map(Call::unsupported).unwrap_or_default();
         if !unsupported.is_empty() {
-            return Answer::Unsupported(unsupported);
+            return CallReply::Unsupported(unsupported);
         }
         match call {
             Some(Call::Launch(call)) => self.launch(call, descriptors),
             Some(Call::Enter(call)) => self.enter(call, descriptors),
-            Some(Call::List(_)) => Answer::Listing,
-            Some(Call::Hello(_)) => Answer::Hello,
+            Some(Call::List(_)) => CallReply::Listing,
+            Some(Call::Hello(_)) => CallReply::Hello,
             Some(Call::Upgrade(_)) => self.upgrade(requester, request.sequence, descriptors),
             Some(Call::HoldPort(_)) => {
                 self.port = descriptors.into_iter().next();
                 done
             }
             Some(Call::Forget(call)) => {
-                self.table.forget(&call.container).map_or_else(Answer::from, |()| done)
+                self.table.forget(&call.container).map_or_else(CallReply::from, |()| done)
             }
             Some(Call::Signal(call)) => match Signal::try_from(call.signal) {
                 Ok(signal) => self.signal(&call.container, signal),
                 Err(_) => {
                     let message = format!("signal {} does not exist", call.signal);
-                    Answer::from((RefusalCode::Invalid, message))
+                    CallReply::from((RefusalCode::Invalid, message))
                 }
             },
             Some(Call::Kill(call)) => self.signal(&call.container, Signal::SIGKILL),
@@ -364,19 +365,19 @@ impl Server {
                         "the launcher cannot shut down while {live} containers are running; kill \
                          them first"
                     );
-                    Answer::from((RefusalCode::Running, message))
+                    CallReply::from((RefusalCode::Running, message))
                 }
             },
             // The request is empty, or has a type that only a newer agent knows. Request types of older agents never
             // get here, because `Call::current` has translated them.
-            _ => Answer::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
+            _ => CallReply::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
     }
 
-    fn signal(&mut self, container: &str, signal: Signal) -> Answer {
+    fn signal(&mut self, container: &str, signal: Signal) -> CallReply {
         // An unreaped child keeps its pid, so the signal cannot reach another process.
         match self.table.live_pid(container).map(|pid| kill(Pid::from_raw(pid), signal)) {
-            Ok(Ok(())) => Answer::Done { pid: 0 },
+            Ok(Ok(())) => CallReply::Done { pid: 0 },
             Ok(Err(errno)) => failed(errno, format!("send {signal} to container {container:?}")),
             Err(refusal) => refusal.into(),
         }
@@ -385,7 +386,7 @@ impl Server {
     /// Forks a helper that starts a command, such as a health check, in a running container. Neither process is added
     /// to the table of containers, so `reap` ignores their exits. The client learns how the command went from a socket
     /// that it passed with the request.
-    fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> Answer {
+    fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> CallReply {
         let mut inherits_environment = false;
         if !call.container.is_empty() {
             match self.table.context(&call.container) {
@@ -398,13 +399,13 @@ impl Server {
         }
         let plan = match EnterPlan::new(call, descriptors) {
             Ok(plan) => EnterPlan { inherits_environment, ..plan },
-            Err(message) => return Answer::from((RefusalCode::Invalid, message)),
+            Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
         };
         let mut keep = plan.descriptors();
         keep.push(self.child_context.init.as_fd());
         let child = || child::enter(&plan, &self.child_context);
-        match fork(Parent::This, CloneFlags::empty(), Keep::only(&keep), child) {
-            Ok(pid) => Answer::Done { pid },
+        match fork(Parent::This, CloneFlags::empty(), KeptFds::only(&keep), child) {
+            Ok(pid) => CallReply::Done { pid },
             Err(error) => {
                 let what = "create a process that enters the container".to_owned();
                 failed(errno_of(&error), what)
@@ -412,11 +413,11 @@ impl Server {
         }
     }
 
-    fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> Answer {
-        let bounds = Bounds::of(&call);
-        let mut plan = match Plan::new(call, descriptors) {
+    fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> CallReply {
+        let bounds = ZygoteConfinement::of(&call);
+        let mut plan = match ExecPlan::new(call, descriptors) {
             Ok(plan) => plan,
-            Err(message) => return Answer::from((RefusalCode::Invalid, message)),
+            Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
         };
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
@@ -431,7 +432,7 @@ impl Server {
                 "the launcher has reached its limit of {files} open files with {live} running \
                  containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
             );
-            return Answer::from((RefusalCode::Full, message));
+            return CallReply::from((RefusalCode::Full, message));
         }
         plan.devices = match self.devices.take(&plan.spec) {
             Ok(devices) => devices,
@@ -477,17 +478,17 @@ impl Server {
         let container = Container { id, pid, start_time_ticks, state };
         self.table.insert(container, exit_file, None, Some(context));
         mezzo_fault_points::hit!("launcher.launch.booked");
-        Answer::Done { pid }
+        CallReply::Done { pid }
     }
 
     /// Forks the first process of a container. `bounds` holds the container's capabilities and seccomp filter if it may
     /// be forked from the zygote, a helper process that has both applied already.
     fn start(
         &mut self,
-        plan: &Plan,
-        bounds: Option<Bounds>,
+        plan: &ExecPlan,
+        bounds: Option<ZygoteConfinement>,
         status: BorrowedFd<'_>,
-    ) -> Result<i32, Answer> {
+    ) -> Result<i32, CallReply> {
         let cannot = |errno| failed(errno, "create the process and its namespaces".to_owned());
         let request = self.buffer.get(..self.asked).unwrap_or_default();
         if let Some(bounds) = bounds.filter(|_| is_inline(request)) {
@@ -513,27 +514,27 @@ impl Server {
         child::start(plan, &self.child_context, status).map_err(|error| cannot(errno_of(&error)))
     }
 
-    fn reply(&mut self, token: u64, sequence: u64, answer: Answer) {
+    fn reply(&mut self, token: u64, sequence: u64, answer: CallReply) {
         match answer {
-            Answer::Done { pid } => self.send(token, Body::Done(Done { sequence, pid })),
-            Answer::Refused { code, errno, message } => {
+            CallReply::Done { pid } => self.send(token, Body::Done(Done { sequence, pid })),
+            CallReply::Refused { code, errno, message } => {
                 let code = code.into();
                 let message = shortened(message);
-                let refused = Refused { sequence, code, errno, message, unsupported: 0 };
+                let refused = ErrorReply { sequence, code, errno, message, unsupported: 0 };
                 self.send(token, Body::Refused(refused));
             }
-            Answer::Unsupported(features) => {
+            CallReply::Unsupported(features) => {
                 let code = RefusalCode::Invalid.into();
                 let message = format!("this launcher does not support {features}");
                 let unsupported = features.0;
-                let refused = Refused { sequence, code, errno: 0, message, unsupported };
+                let refused = ErrorReply { sequence, code, errno: 0, message, unsupported };
                 self.send(token, Body::Refused(refused));
             }
-            Answer::Hello => {
+            CallReply::Hello => {
                 let pid = Pid::this().as_raw();
                 self.send(token, Body::Hello(Hello { sequence, pid, format: FORMAT }));
             }
-            Answer::Listing => {
+            CallReply::Listing => {
                 let records: Vec<Record> = self.table.containers().map(Record::from).collect();
                 for part in records.chunks(LISTING_PART) {
                     let containers = part.to_vec();
@@ -546,7 +547,7 @@ impl Server {
     }
 
     fn broadcast(&mut self, event: Body) {
-        let packet = inline_packet(&Notice { body: Some(event) });
+        let packet = inline_packet(&LauncherMessage { body: Some(event) });
         let tokens: Vec<u64> = self
             .sources
             .iter()
@@ -559,7 +560,7 @@ impl Server {
     }
 
     fn send(&mut self, token: u64, body: Body) {
-        self.send_packet(token, inline_packet(&Notice { body: Some(body) }));
+        self.send_packet(token, inline_packet(&LauncherMessage { body: Some(body) }));
     }
 
     fn send_packet(&mut self, token: u64, packet: Vec<u8>) {
@@ -577,8 +578,8 @@ impl Server {
 
     /// Handles the result of a send. After a failure, closes the connection. Otherwise makes epoll report writability
     /// for as long as the connection has queued packets.
-    fn after_send(&mut self, token: u64, sent: Result<(), Lost>) {
-        if let Err(Lost(reason)) = sent {
+    fn after_send(&mut self, token: u64, sent: Result<(), ConnectionLost>) {
+        if let Err(ConnectionLost(reason)) = sent {
             self.log_limited(format_args!("closed a connection: {reason}"));
             return self.close(token);
         }
@@ -619,7 +620,7 @@ fn shortened(mut message: String) -> String {
     message
 }
 
-fn failed(errno: Errno, what: String) -> Answer {
+fn failed(errno: Errno, what: String) -> CallReply {
     let message = format!("cannot {what}: {}", errno.desc());
-    Answer::Refused { code: RefusalCode::Failed, errno: errno as i32, message }
+    CallReply::Refused { code: RefusalCode::Failed, errno: errno as i32, message }
 }

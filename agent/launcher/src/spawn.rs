@@ -64,7 +64,7 @@ impl Launcher {
                 Err(_) => {}
             }
         };
-        let client = LauncherClient::over(socket, on_event).map_err(connect)?;
+        let client = LauncherClient::from_socket(socket, on_event).map_err(connect)?;
         Ok((client, spawned))
     }
 

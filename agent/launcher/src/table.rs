@@ -31,7 +31,7 @@ const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.
 #[derive(Debug)]
-struct Live {
+struct LiveState {
     exit_file: File,
     context: Option<CommandContext>,
     /// The launch failure that the status pipe reported.
@@ -41,7 +41,7 @@ struct Live {
 #[derive(Debug)]
 struct Entry {
     container: Container,
-    live: Option<Live>,
+    live: Option<LiveState>,
     /// Sequence number that orders ended containers.
     ended: u64,
 }
@@ -95,7 +95,7 @@ impl Table {
         context: Option<CommandContext>,
     ) {
         let context = context.and_then(|context| self.remember(context));
-        let live = Some(Live { exit_file: exit_file.into(), context, failure });
+        let live = Some(LiveState { exit_file: exit_file.into(), context, failure });
         self.by_pid.insert(container.pid, container.id.clone());
         self.entries.insert(container.id.clone(), Entry { container, live, ended: 0 });
     }

@@ -57,7 +57,7 @@ impl Launcher {
         let program = File::open(&self.program).map_err(compare)?;
         // This opens the running binary even if it was replaced or removed on disk.
         let image = File::open(format!("/proc/{}/exe", running.pid)).map_err(compare)?;
-        if same(&program, &image).map_err(compare)? {
+        if has_same_content(&program, &image).map_err(compare)? {
             return Ok(Upgrade::Current);
         }
         // Ask the new binary which state formats it can read. This also proves that the binary can run on this machine.
@@ -90,7 +90,7 @@ impl UpgradeError {
 }
 
 /// Returns whether two files have the same content.
-fn same(left: &File, right: &File) -> io::Result<bool> {
+fn has_same_content(left: &File, right: &File) -> io::Result<bool> {
     if left.metadata()?.len() != right.metadata()?.len() {
         return Ok(false);
     }
@@ -127,9 +127,9 @@ mod tests {
         let long = vec![7; CHUNK + 1];
         let mut other = long.clone();
         other[CHUNK] = 8;
-        assert!(same(&file(&long), &file(&long)).expect("read"));
-        assert!(!same(&file(&long), &file(&other)).expect("read"));
-        assert!(!same(&file(&long), &file(&long[1..])).expect("read"));
-        assert!(same(&file(b""), &file(b"")).expect("read"));
+        assert!(has_same_content(&file(&long), &file(&long)).expect("read"));
+        assert!(!has_same_content(&file(&long), &file(&other)).expect("read"));
+        assert!(!has_same_content(&file(&long), &file(&long[1..])).expect("read"));
+        assert!(has_same_content(&file(b""), &file(b"")).expect("read"));
     }
 }

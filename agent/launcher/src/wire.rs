@@ -8,7 +8,7 @@ use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 
 use crate::features::Features;
 
-/// Number of descriptors that precede the cgroups in an `Enter` request: the process to join, stdin, the report socket.
+/// Number of descriptors that precede the cgroups in an `EnterSpec` request: the process to join, stdin, the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
 
 /// Maximum number of cgroups that a container joins. With cgroup v1 it joins one for each controller, and there are
@@ -153,7 +153,7 @@ pub struct ContainerCall {
 
 /// A message from the launcher: a reply to one client, or an event for all clients.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Notice {
+pub struct LauncherMessage {
     #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub body: Option<Body>,
 }
@@ -163,7 +163,7 @@ pub enum Body {
     #[prost(message, tag = "1")]
     Done(Done),
     #[prost(message, tag = "2")]
-    Refused(Refused),
+    Refused(ErrorReply),
     #[prost(message, tag = "3")]
     Listing(Listing),
     #[prost(message, tag = "4")]
@@ -198,7 +198,7 @@ pub struct Hello {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Refused {
+pub struct ErrorReply {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     #[prost(enumeration = "RefusalCode", tag = "2")]

@@ -11,8 +11,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_agent_sys::{
-    Keep, Parent, PidFd, bound_capabilities, filter_system_calls, fork, join_new_session_keyring,
-    receive_packet, send_packet,
+    KeptFds, Parent, PidFd, bound_capabilities, filter_system_calls, fork,
+    join_new_session_keyring, receive_packet, send_packet,
 };
 use nix::errno::Errno;
 use nix::sched::CloneFlags;
@@ -24,7 +24,7 @@ use nix::sys::time::TimeVal;
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_whole};
 use crate::child::{self, ChildContext, errno_of};
 use crate::devices::needs_devices;
-use crate::launch::Plan;
+use crate::launch::ExecPlan;
 use crate::wire::{Call, Request};
 
 /// The set of all capabilities.
@@ -35,17 +35,17 @@ const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
 
 /// Capabilities and seccomp filter that all containers of a zygote share.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub(crate) struct ZygoteConfinement {
     capabilities: u64,
     system_calls: Vec<u8>,
 }
 
-impl Bounds {
+impl ZygoteConfinement {
     /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
     /// if the container cannot be forked from a zygote.
-    pub fn of(call: &ProcessSpec) -> Option<Bounds> {
+    pub fn of(call: &ProcessSpec) -> Option<ZygoteConfinement> {
         let is_usual = call.use_zygote && call.namespaces() == Namespaces::ALL;
-        (is_usual && !call.system_calls.is_empty()).then(|| Bounds {
+        (is_usual && !call.system_calls.is_empty()).then(|| ZygoteConfinement {
             capabilities: call.capabilities(),
             system_calls: call.system_calls.clone(),
         })
@@ -73,18 +73,18 @@ pub(crate) enum ZygoteError {
 /// Handle of the zygote. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Zygote {
-    bounds: Bounds,
+    bounds: ZygoteConfinement,
     process: PidFd,
     socket: OwnedFd,
 }
 
 impl Zygote {
     /// Forks the zygote and waits until it has applied `bounds`.
-    pub fn start(bounds: Bounds, child_context: &ChildContext) -> io::Result<Zygote> {
+    pub fn start(bounds: ZygoteConfinement, child_context: &ChildContext) -> io::Result<Zygote> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (socket, own) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
-        let keep = Keep::only(&[own.as_fd(), child_context.init.as_fd()]);
+        let keep = KeptFds::only(&[own.as_fd(), child_context.init.as_fd()]);
         let event_loop = || match bounds.keep().and_then(|()| event_loop(&own, child_context)) {
             Ok(()) => 0,
             Err(_) => 1,
@@ -100,7 +100,7 @@ impl Zygote {
         }
     }
 
-    pub fn has(&self, bounds: &Bounds) -> bool {
+    pub fn has(&self, bounds: &ZygoteConfinement) -> bool {
         self.bounds == *bounds
     }
 
@@ -150,7 +150,7 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
         }
         let mut keep: Vec<BorrowedFd<'_>> = descriptors.iter().map(AsFd::as_fd).collect();
         keep.push(child_context.init.as_fd());
-        let keep = Keep::only(&keep);
+        let keep = KeptFds::only(&keep);
         let child = || run(request, descriptors, child_context).unwrap_or(255);
         let made = fork(Parent::Ours, child::clone_flags(Namespaces::ALL), keep, child);
         mezzo_fault_points::hit!("launcher.zygote.made");
@@ -171,6 +171,6 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
         confinement.capabilities = ALL;
     }
     let devices = descriptors.pop_if(|_| needs_devices(&call));
-    let plan = Plan { devices, ..Plan::new(call, descriptors).ok()? };
+    let plan = ExecPlan { devices, ..ExecPlan::new(call, descriptors).ok()? };
     Some(child::run(&plan, child_context, status.as_fd()))
 }

@@ -15,8 +15,8 @@ use mezzo_types::{
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::carrier::Carrier;
 use crate::clock::Clock;
+use crate::driver::ConnectionDriver;
 use crate::flags::Flags;
 use crate::machine::Machine;
 use crate::route::Route;
@@ -44,14 +44,14 @@ pub enum FleetError {
 
 /// Counters shared by all agents.
 #[derive(Debug)]
-pub(crate) struct Tally {
+pub(crate) struct FleetCounters {
     registered: watch::Sender<u32>,
     left: AtomicU32,
     /// True if a connection failure has already been logged.
     complained: AtomicBool,
 }
 
-impl Tally {
+impl FleetCounters {
     pub(crate) fn registered(&self, registered: bool) {
         self.registered.send_modify(|count| match registered {
             true => *count += 1,
@@ -79,7 +79,7 @@ pub struct Fleet {
     registered: watch::Receiver<u32>,
     agents: u32,
     _stop: watch::Sender<bool>,
-    carriers: JoinSet<()>,
+    drivers: JoinSet<()>,
 }
 
 impl Fleet {
@@ -98,14 +98,14 @@ impl Fleet {
         };
         let clock = Clock::start();
         let (registered, seen) = watch::channel(0);
-        let tally = Arc::new(Tally {
+        let tally = Arc::new(FleetCounters {
             registered,
             left: AtomicU32::new(0),
             complained: AtomicBool::new(false),
         });
         let (stop, stopped) = watch::channel(false);
         let mut seeds = IdSource::new([random(), random()]);
-        let mut carriers = JoinSet::new();
+        let mut drivers = JoinSet::new();
         let mut first = 0;
         while first < flags.agents {
             let last = flags.agents.min(first.saturating_add(flags.agents_per_connection));
@@ -124,11 +124,11 @@ impl Fleet {
             }
             let route = Route::new(&masters, &identity, Arc::clone(&tally));
             let chance = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
-            let carrier = Carrier::new(clock, Arc::clone(&tally), route, machines, chance);
-            carriers.spawn(carrier.run(stopped.clone()));
+            let driver = ConnectionDriver::new(clock, Arc::clone(&tally), route, machines, chance);
+            drivers.spawn(driver.run(stopped.clone()));
             first = last;
         }
-        Ok(Fleet { registered: seen, agents: flags.agents, _stop: stop, carriers })
+        Ok(Fleet { registered: seen, agents: flags.agents, _stop: stop, drivers })
     }
 
     /// Resolves when all agents are registered at the same time. Cancel-safe.
@@ -147,7 +147,7 @@ impl Fleet {
 
     /// Stops all simulated agents and closes their connections. The master sees the agents as disconnected.
     pub async fn end(mut self) {
-        self.carriers.shutdown().await;
+        self.drivers.shutdown().await;
     }
 }
 

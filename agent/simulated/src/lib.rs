@@ -2,7 +2,7 @@
 //!
 //! To the master each agent looks real: it runs the state machine of `mezzo-agent-core` and speaks the real protocol on
 //! its own stream. Only the machine is simulated. Nothing is executed; a command's text determines how long it "runs"
-//! ([`Plan`]). Records are not stored, since a simulated machine never crashes.
+//! ([`CommandBehaviour`]). Records are not stored, since a simulated machine never crashes.
 //!
 //! Many agents share one connection and one async task. An agent costs only its state and its stream, not a thread or a
 //! descriptor.
@@ -10,22 +10,22 @@
 //! | module | contents |
 //! |---|---|
 //! | `flags` | command-line flags |
-//! | `plan` | how long a command runs and how it ends, read from the command |
+//! | `behaviour` | how long a command runs and how it ends, read from the command |
 //! | `machine` | one agent: its core, with timers in place of processes |
 //! | `outgoing` | messages of one agent that wait for its stream |
 //! | `route` | the connection to the master that leads |
-//! | `carrier` | one connection and the agents on it |
+//! | `driver` | one connection and the agents on it |
 //! | `fleet` | starting and stopping all agents |
 
-mod carrier;
+mod behaviour;
 mod clock;
+mod driver;
 mod flags;
 mod fleet;
 mod machine;
 mod outgoing;
-mod plan;
 mod route;
 
+pub use behaviour::CommandBehaviour;
 pub use flags::Flags;
 pub use fleet::{Fleet, FleetError};
-pub use plan::Plan;

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{
-    CheckOutcome, ContainerEvent, ContainerSpec, Ending, LaunchStage, Probe, Workload,
+    CheckOutcome, CommandExit, ContainerEvent, ContainerSpec, LaunchStage, Probe, Workload,
 };
 use mezzo_agent_core::{Checkpoint, Config, Core, Effect, Input, LinkId, RecoverError, ViewChange};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
 use mezzo_types::{ContainerId, Now};
 
-use crate::plan::Plan;
+use crate::behaviour::CommandBehaviour;
 
 /// Wait status of a process killed by SIGKILL.
 const KILLED: i32 = 9;
@@ -21,17 +21,17 @@ const KILLED: i32 = 9;
 pub(crate) struct Machine {
     core: Core,
     /// Simulated run time and exit code of each running container's command.
-    running: BTreeMap<ContainerId, Plan>,
+    running: BTreeMap<ContainerId, CommandBehaviour>,
     /// The next fake process id.
     next_pid: i32,
 }
 
-/// A request or notification from a simulated agent to the carrier, the async task that drives its connection.
+/// A request or notification from a simulated agent to the driver, the async task that drives its connection.
 #[derive(Debug)]
-pub(crate) enum Want {
+pub(crate) enum DriverRequest {
     Send(LinkId, Box<AgentToMaster>),
     Close(LinkId),
-    /// Asks the carrier to call `Machine::ends` for this container at this monotonic time.
+    /// Asks the driver to call `Machine::end_command` for this container at this monotonic time.
     EndAt(u64, ContainerId),
     /// The agent became registered or unregistered.
     Registered(bool),
@@ -45,11 +45,11 @@ impl Machine {
         Ok(Machine { core, running: BTreeMap::new(), next_pid: 1 })
     }
 
-    pub(crate) fn link_up(&mut self, now: Now, link: LinkId, wants: &mut Vec<Want>) {
+    pub(crate) fn link_up(&mut self, now: Now, link: LinkId, wants: &mut Vec<DriverRequest>) {
         self.input(now, Input::LinkUp { link }, wants);
     }
 
-    pub(crate) fn link_down(&mut self, now: Now, link: LinkId, wants: &mut Vec<Want>) {
+    pub(crate) fn link_down(&mut self, now: Now, link: LinkId, wants: &mut Vec<DriverRequest>) {
         self.input(now, Input::LinkDown { link }, wants);
     }
 
@@ -58,13 +58,18 @@ impl Machine {
         now: Now,
         link: LinkId,
         message: MasterToAgent,
-        wants: &mut Vec<Want>,
+        wants: &mut Vec<DriverRequest>,
     ) {
         self.input(now, Input::Master { link, message: Box::new(message) }, wants);
     }
 
     /// Ends a command whose planned run time is over.
-    pub(crate) fn ends(&mut self, now: Now, container: &ContainerId, wants: &mut Vec<Want>) {
+    pub(crate) fn end_command(
+        &mut self,
+        now: Now,
+        container: &ContainerId,
+        wants: &mut Vec<DriverRequest>,
+    ) {
         // The command may have been killed before its planned end.
         let Some(plan) = self.running.get(container) else { return };
         self.end(now, container, plan.wait_status());
@@ -76,26 +81,28 @@ impl Machine {
         self.core.poll_timeout()
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Now, wants: &mut Vec<Want>) {
+    pub(crate) fn handle_timeout(&mut self, now: Now, wants: &mut Vec<DriverRequest>) {
         self.core.handle_timeout(now);
         self.settle(now, wants);
     }
 
-    fn input(&mut self, now: Now, input: Input, wants: &mut Vec<Want>) {
+    fn input(&mut self, now: Now, input: Input, wants: &mut Vec<DriverRequest>) {
         self.core.handle(now, input);
         self.settle(now, wants);
     }
 
     /// Carries out the actions (`Effect`s) that the agent's state machine has requested, until none is left. Simulated
     /// container operations complete immediately, which may cause more effects.
-    fn settle(&mut self, now: Now, wants: &mut Vec<Want>) {
+    fn settle(&mut self, now: Now, wants: &mut Vec<DriverRequest>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Persist(_) => {}
-                Effect::Send { link, message, .. } => wants.push(Want::Send(link, message)),
+                Effect::Send { link, message, .. } => {
+                    wants.push(DriverRequest::Send(link, message))
+                }
                 Effect::CloseLink { link, reason } => {
                     tracing::debug!(reason, "closing a simulated agent's connection to the master");
-                    wants.push(Want::Close(link));
+                    wants.push(DriverRequest::Close(link));
                 }
                 Effect::Launch { spec, .. } => self.launch(now, &spec, wants),
                 Effect::Signal { container, signal, .. } => self.end(now, &container, signal),
@@ -123,7 +130,7 @@ impl Machine {
                 }
                 Effect::RemoveVolumes { .. } => {}
                 Effect::View(ViewChange::Registered(term)) => {
-                    wants.push(Want::Registered(term.is_some()));
+                    wants.push(DriverRequest::Registered(term.is_some()));
                 }
                 Effect::View(_) => {}
                 // Simulated agents never start executors, so these effects need no action.
@@ -131,12 +138,12 @@ impl Machine {
                 | Effect::ExecutorAnswer { .. }
                 | Effect::ExecutorEvent { .. }
                 | Effect::CloseExecutor { .. } => {}
-                Effect::Left { reason, .. } => wants.push(Want::Left(reason)),
+                Effect::Left { reason, .. } => wants.push(DriverRequest::Left(reason)),
             }
         }
     }
 
-    fn launch(&mut self, now: Now, spec: &ContainerSpec, wants: &mut Vec<Want>) {
+    fn launch(&mut self, now: Now, spec: &ContainerSpec, wants: &mut Vec<DriverRequest>) {
         let container = spec.container_id.clone();
         let command = match &spec.workload {
             Workload::Task(task) => task.command.as_ref(),
@@ -155,7 +162,7 @@ impl Machine {
                 }),
             );
         };
-        let plan = Plan::of(command);
+        let plan = CommandBehaviour::of(command);
         let pid = self.next_pid;
         self.next_pid = self.next_pid.checked_add(1).unwrap_or(1);
         self.running.insert(container.clone(), plan);
@@ -166,14 +173,14 @@ impl Machine {
         });
         self.core.handle(now, started);
         if let Some(runs) = plan.runs {
-            wants.push(Want::EndAt(now.plus(runs), container));
+            wants.push(DriverRequest::EndAt(now.plus(runs), container));
         }
     }
 
     /// Ends the container's command, if it runs.
     fn end(&mut self, now: Now, container: &ContainerId, status: i32) {
         if self.running.remove(container).is_some() {
-            let ending = Ending::Status(status);
+            let ending = CommandExit::Status(status);
             self.core.handle(
                 now,
                 Input::Container(ContainerEvent::Exited { container: container.clone(), ending }),
@@ -213,7 +220,7 @@ mod tests {
             let mut world = World { machine, now, sequence: 0 };
             let mut wants = Vec::new();
             world.machine.link_up(now, LINK, &mut wants);
-            assert!(matches!(&wants[..], [Want::Send(LINK, _)]), "{wants:?}");
+            assert!(matches!(&wants[..], [DriverRequest::Send(LINK, _)]), "{wants:?}");
             let registered = Registered {
                 agent_id: "S0".into(),
                 term: 7,
@@ -221,18 +228,18 @@ mod tests {
                 ..Registered::default()
             };
             let wants = world.on_message(master_to_agent::Message::Registered(registered));
-            assert!(matches!(&wants[..], [Want::Registered(true)]), "{wants:?}");
+            assert!(matches!(&wants[..], [DriverRequest::Registered(true)]), "{wants:?}");
             world
         }
 
-        fn on_message(&mut self, message: master_to_agent::Message) -> Vec<Want> {
+        fn on_message(&mut self, message: master_to_agent::Message) -> Vec<DriverRequest> {
             let mut wants = Vec::new();
             let message = MasterToAgent { message: Some(message) };
             self.machine.on_message(self.now, LINK, message, &mut wants);
             wants
         }
 
-        fn run(&mut self, command: &str) -> Vec<Want> {
+        fn run(&mut self, command: &str) -> Vec<DriverRequest> {
             self.sequence += 1;
             let command = v1::CommandInfo { value: Some(command.into()), ..Default::default() };
             let task = v1::TaskInfo {
@@ -257,7 +264,7 @@ mod tests {
         }
 
         /// Acknowledges the update in `wants` and returns the resulting requests.
-        fn acknowledge(&mut self, wants: &[Want]) -> Vec<Want> {
+        fn acknowledge(&mut self, wants: &[DriverRequest]) -> Vec<DriverRequest> {
             let (status, _) = update(wants).expect("an update");
             self.on_message(master_to_agent::Message::Acknowledge(Acknowledge {
                 framework_id: "f".into(),
@@ -267,9 +274,9 @@ mod tests {
         }
     }
 
-    fn update(wants: &[Want]) -> Option<(v1::TaskStatus, TaskState)> {
+    fn update(wants: &[DriverRequest]) -> Option<(v1::TaskStatus, TaskState)> {
         wants.iter().find_map(|want| match want {
-            Want::Send(_, message) => match message.message.clone()? {
+            DriverRequest::Send(_, message) => match message.message.clone()? {
                 agent_to_master::Message::StatusUpdate(update) => {
                     let latest = update.latest_state();
                     Some((update.status?, latest))
@@ -280,9 +287,9 @@ mod tests {
         })
     }
 
-    fn end_at(wants: &[Want]) -> Option<(u64, ContainerId)> {
+    fn end_at(wants: &[DriverRequest]) -> Option<(u64, ContainerId)> {
         wants.iter().find_map(|want| match want {
-            Want::EndAt(due, container) => Some((*due, container.clone())),
+            DriverRequest::EndAt(due, container) => Some((*due, container.clone())),
             _ => None,
         })
     }
@@ -301,15 +308,15 @@ mod tests {
         assert_eq!(update(&running).expect("an update").0.state(), TaskState::TaskRunning);
         world.acknowledge(&running);
         let mut wants = Vec::new();
-        world.machine.ends(world.now, &container, &mut wants);
+        world.machine.end_command(world.now, &container, &mut wants);
         let (failed, _) = update(&wants).expect("an update");
         assert_eq!(failed.state(), TaskState::TaskFailed);
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&wants);
         assert!(world.machine.running.is_empty());
-        // A second call to `ends` must have no effect. Killing a command does not cancel its timer, so `ends` can be
+        // A second call to `end_command` must have no effect. Killing a command does not cancel its timer, so the method can be
         // called for a command that has already ended.
-        world.machine.ends(world.now, &container, &mut Vec::new());
+        world.machine.end_command(world.now, &container, &mut Vec::new());
     }
 
     #[test]

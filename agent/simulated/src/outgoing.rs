@@ -27,7 +27,7 @@ pub(crate) struct Messages {
 
 /// Tells the async task that drives the connection when the agent has dropped its [`Sender`].
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct CloseSignal {
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -41,19 +41,19 @@ struct Shared {
 
 /// The queue is full because the master is not reading.
 #[derive(Debug)]
-pub(crate) struct Congested;
+pub(crate) struct QueueFull;
 
-pub(crate) fn outgoing() -> (Sender, Messages, Ended) {
+pub(crate) fn outgoing() -> (Sender, Messages, CloseSignal) {
     let shared = Arc::new(Mutex::new(Shared::default()));
     let (sending, receiving) = (Arc::clone(&shared), Arc::clone(&shared));
-    (Sender { shared }, Messages { shared: sending }, Ended { shared: receiving })
+    (Sender { shared }, Messages { shared: sending }, CloseSignal { shared: receiving })
 }
 
 impl Sender {
-    pub(crate) fn send(&self, message: AgentToMaster) -> Result<(), Congested> {
+    pub(crate) fn send(&self, message: AgentToMaster) -> Result<(), QueueFull> {
         let mut shared = lock(&self.shared);
         if shared.waiting.len() >= WAITING_MAX {
-            return Err(Congested);
+            return Err(QueueFull);
         }
         shared.waiting.push_back(message);
         let waker = shared.sending.take();
@@ -94,7 +94,7 @@ impl Stream for Messages {
     }
 }
 
-impl Ended {
+impl CloseSignal {
     pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<()> {
         let mut shared = lock(&self.shared);
         if shared.ended {

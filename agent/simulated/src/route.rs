@@ -11,7 +11,7 @@ use mezzo_replicated_log_election::{Address, Detector, LEADER_METADATA, LeaderSe
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use crate::fleet::Tally;
+use crate::fleet::FleetCounters;
 
 /// Backoff between attempts to find the leading master; the same as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
@@ -22,19 +22,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 type Client = AgentLinkClient<AuthChannel>;
-type Finding = Pin<Box<dyn Future<Output = (LeaderSearch, Client)> + Send>>;
+type LeaderFuture = Pin<Box<dyn Future<Output = (LeaderSearch, Client)> + Send>>;
 
 /// A shared connection to the leader.
 pub(crate) struct Route {
     identity: Identity,
-    tally: Arc<Tally>,
+    tally: Arc<FleetCounters>,
     /// Generation number of the connection, used to ignore reports about earlier connections.
     number: u64,
     state: State,
 }
 
 enum State {
-    Finding(Finding),
+    Finding(LeaderFuture),
     Found {
         leader_search: LeaderSearch,
         client: Client,
@@ -46,7 +46,7 @@ enum State {
 }
 
 impl Route {
-    pub(crate) fn new(masters: &Detector, identity: &Identity, tally: Arc<Tally>) -> Route {
+    pub(crate) fn new(masters: &Detector, identity: &Identity, tally: Arc<FleetCounters>) -> Route {
         let identity = identity.clone();
         let finding = find(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&tally));
         Route { identity, tally, number: 0, state: State::Finding(finding) }
@@ -61,7 +61,7 @@ impl Route {
     }
 
     /// Resolves when a new connection is established; stays pending while connected. Cancel-safe.
-    pub(crate) async fn found(&mut self) {
+    pub(crate) async fn wait_for_connection(&mut self) {
         let State::Finding(finding) = &mut self.state else { return std::future::pending().await };
         let (leader_search, client) = finding.await;
         self.number += 1;
@@ -110,7 +110,11 @@ impl Route {
     }
 }
 
-fn find(mut leader_search: LeaderSearch, identity: Identity, tally: Arc<Tally>) -> Finding {
+fn find(
+    mut leader_search: LeaderSearch,
+    identity: Identity,
+    tally: Arc<FleetCounters>,
+) -> LeaderFuture {
     Box::pin(async move {
         loop {
             let failure = match leader_search.next().await {

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use mezzo_access::Caller;
-use mezzo_agent_containerizer::sandbox::beneath::{Entry, Refused, list_beneath};
+use mezzo_agent_containerizer::sandbox::beneath::{Entry, SandboxPathError, list_beneath};
 use mezzo_http_server::{HeavyWork, query_value};
 use mezzo_proto::v1::{FileInfo, TimeInfo};
 use nix::sys::stat::SFlag;
@@ -18,11 +18,11 @@ use nix::unistd::{Gid, Group, Uid, User};
 use serde_json::{Value, json};
 use tokio::task::JoinError;
 
-use super::encoding::Refusal;
+use super::encoding::HttpError;
 use super::files::{CHUNK_BYTES, Files, open_run};
 use super::mime;
 use super::source::Source;
-use super::statistics::off_the_loop;
+use super::statistics::run_blocking;
 use super::virtual_path::SandboxPath;
 
 /// Limits concurrent directory listings, which may have thousands of entries.
@@ -34,14 +34,14 @@ const LISTED_PATH_BYTES_MAX: usize = 4096;
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
 const PIECE_BYTES: u64 = 16 * 4096;
 
-impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Self {
+impl From<SandboxPathError> for HttpError {
+    fn from(refused: SandboxPathError) -> Self {
         let code = match refused {
-            Refused::Missing => StatusCode::NOT_FOUND,
-            Refused::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            SandboxPathError::Missing => StatusCode::NOT_FOUND,
+            SandboxPathError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::BAD_REQUEST,
         };
-        Refusal { code, message: format!("{}.\n", mezzo_telemetry::chain(&refused)) }
+        HttpError { code, message: format!("{}.\n", mezzo_telemetry::chain(&refused)) }
     }
 }
 
@@ -53,16 +53,16 @@ impl Files {
         caller: &Caller,
         path: &str,
         write: impl FnOnce(Vec<FileInfo>) -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, HttpError> {
         if path.len() > LISTED_PATH_BYTES_MAX {
-            return Err(Refusal::bad(format!(
+            return Err(HttpError::bad_request(format!(
                 "The path has {} bytes: it may have at most {LISTED_PATH_BYTES_MAX}.\n",
                 path.len()
             )));
         }
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
-        let list = move || -> Result<T, Refusal> {
-            let place = files.authorized_place(&caller, &path)?.ok_or(Refused::Missing)?;
+        let list = move || -> Result<T, HttpError> {
+            let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             let entries = list_beneath(open_run(&place.sandbox)?, &place.path)?;
             let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
@@ -78,7 +78,7 @@ impl Files {
         path: &str,
         offset: u64,
         length: Option<u64>,
-    ) -> Result<(u64, Bytes), Refusal> {
+    ) -> Result<(u64, Bytes), HttpError> {
         let max = length.unwrap_or(u64::MAX).min(PIECE_BYTES);
         self.blocking(caller, path, move |place, files| {
             let source = files.open(&place)?;
@@ -94,7 +94,7 @@ impl Files {
         .await
     }
 
-    fn open(&self, place: &SandboxPath) -> Result<Source, Refused> {
+    fn open(&self, place: &SandboxPath) -> Result<Source, SandboxPathError> {
         Source::open(open_run(&place.sandbox)?, &place.path, self.locks.clone())
     }
 
@@ -102,11 +102,11 @@ impl Files {
         &self,
         caller: &Caller,
         path: &str,
-        work: impl FnOnce(SandboxPath, Files) -> Result<T, Refused> + Send + 'static,
-    ) -> Result<T, Refusal> {
+        work: impl FnOnce(SandboxPath, Files) -> Result<T, SandboxPathError> + Send + 'static,
+    ) -> Result<T, HttpError> {
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
-        let done = tokio::task::spawn_blocking(move || -> Result<T, Refusal> {
-            let place = files.authorized_place(&caller, &path)?.ok_or(Refused::Missing)?;
+        let done = tokio::task::spawn_blocking(move || -> Result<T, HttpError> {
+            let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             Ok(work(place, files)?)
         });
         finished(done.await)
@@ -114,8 +114,8 @@ impl Files {
 }
 
 /// Unwraps the result of a blocking task, and converts a panic to an HTTP refusal.
-fn finished<T>(done: Result<Result<T, Refusal>, JoinError>) -> Result<T, Refusal> {
-    done.map_err(|error| Refused::from(io::Error::other(error)))?
+fn finished<T>(done: Result<Result<T, HttpError>, JoinError>) -> Result<T, HttpError> {
+    done.map_err(|error| SandboxPathError::from(io::Error::other(error)))?
 }
 
 /// Answers `/files/…`.
@@ -131,7 +131,7 @@ pub(super) async fn handle(
         "/files/read" => read(files, caller, query).await,
         "/files/download" => download(files, caller, query).await,
         "/files/debug" => debug(files, caller, query).await,
-        other => Err(Refusal {
+        other => Err(HttpError {
             code: StatusCode::NOT_FOUND,
             message: format!("no endpoint at '{other}'\n"),
         }),
@@ -139,13 +139,17 @@ pub(super) async fn handle(
     answered.unwrap_or_else(IntoResponse::into_response)
 }
 
-fn asked_path(query: Option<&str>) -> Result<String, Refusal> {
+fn asked_path(query: Option<&str>) -> Result<String, HttpError> {
     query_value(query, "path")
         .filter(|path| !path.is_empty())
-        .ok_or_else(|| Refusal::bad("Expecting 'path=value' in query.\n".to_owned()))
+        .ok_or_else(|| HttpError::bad_request("Expecting 'path=value' in query.\n".to_owned()))
 }
 
-async fn browse(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, Refusal> {
+async fn browse(
+    files: &Files,
+    caller: &Caller,
+    query: Option<&str>,
+) -> Result<Response, HttpError> {
     let entry = |info: FileInfo| {
         json!({
             "gid": info.gid,
@@ -162,7 +166,7 @@ async fn browse(files: &Files, caller: &Caller, query: Option<&str>) -> Result<R
     answer_text(query, &files.list(caller, &asked_path(query)?, write).await?)
 }
 
-async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, Refusal> {
+async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
     let path = asked_path(query)?;
     let offset = number(query, "offset")?;
     let length = number(query, "length")?;
@@ -177,14 +181,16 @@ async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Res
 }
 
 /// Parses a numeric query parameter; -1 counts as absent.
-fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, Refusal> {
+fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, HttpError> {
     let Some(text) = query_value(query, name) else { return Ok(None) };
     match text.parse::<i64>() {
         Ok(-1) => Ok(None),
         Ok(value) => u64::try_from(value)
             .map(Some)
-            .map_err(|_| Refusal::bad(format!("Negative {name} provided: {value}.\n"))),
-        Err(_) => Err(Refusal::bad(format!("Failed to parse {name}: '{text}' is not a number.\n"))),
+            .map_err(|_| HttpError::bad_request(format!("Negative {name} provided: {value}.\n"))),
+        Err(_) => Err(HttpError::bad_request(format!(
+            "Failed to parse {name}: '{text}' is not a number.\n"
+        ))),
     }
 }
 
@@ -194,9 +200,9 @@ async fn download(
     files: &Files,
     caller: &Caller,
     query: Option<&str>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, HttpError> {
     let path = asked_path(query)?;
-    let open = files.open.open(caller).map_err(|error| Refusal {
+    let open = files.open.open(caller).map_err(|error| HttpError {
         code: StatusCode::TOO_MANY_REQUESTS,
         message: format!("{error}\n"),
     })?;
@@ -245,9 +251,9 @@ async fn download(
 }
 
 /// Maps the virtual paths of the tasks that the caller may view to their sandbox directories.
-async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, Refusal> {
+async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
     let (files, caller) = (files.clone(), caller.clone());
-    let paths = off_the_loop(move || {
+    let paths = run_blocking(move || {
         let path = |virtual_path: String| {
             let real = files.place(&virtual_path)?.sandbox;
             Some((virtual_path, Value::String(real.display().to_string())))
@@ -258,19 +264,21 @@ async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Re
 }
 
 /// Responds with JSON, or with JSONP if the query has `jsonp=name`.
-fn answer(query: Option<&str>, value: &Value) -> Result<Response, Refusal> {
+fn answer(query: Option<&str>, value: &Value) -> Result<Response, HttpError> {
     answer_text(query, &value.to_string())
 }
 
 /// Responds with already serialized JSON, or with JSONP if the query has `jsonp=name`.
-pub(super) fn answer_text(query: Option<&str>, json: &str) -> Result<Response, Refusal> {
+pub(super) fn answer_text(query: Option<&str>, json: &str) -> Result<Response, HttpError> {
     let Some(function) = query_value(query, "jsonp") else {
         return Ok(([(header::CONTENT_TYPE, "application/json")], json.to_owned()).into_response());
     };
     // The name becomes part of a script, so guard against injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
-        return Err(Refusal::bad(format!("'{function}' is not a valid JSONP function name.\n")));
+        return Err(HttpError::bad_request(format!(
+            "'{function}' is not a valid JSONP function name.\n"
+        )));
     }
     let kind = [(header::CONTENT_TYPE, "text/javascript")];
     Ok((kind, format!("{function}({json});")).into_response())
@@ -485,8 +493,8 @@ mod tests {
         // which must be enough for all other requests.
         runtime.max_blocking_threads((processors / 2).max(1) + 1).enable_all();
         let runtime = runtime.build().unwrap();
-        let patience = Duration::from_secs(120);
-        let answered = runtime.block_on(async { tokio::time::timeout(patience, flood()).await });
+        let timeout = Duration::from_secs(120);
+        let answered = runtime.block_on(async { tokio::time::timeout(timeout, flood()).await });
         runtime.shutdown_background();
         answered.expect("stalled downloads occupy all threads");
     }

@@ -28,15 +28,17 @@ impl Encoding {
     }
 
     /// Returns the encoding of the request body.
-    pub(super) fn of_body(headers: &HeaderMap) -> Result<Self, Refusal> {
+    pub(super) fn of_body(headers: &HeaderMap) -> Result<Self, HttpError> {
         let Some(value) = headers.get(header::CONTENT_TYPE) else {
-            return Err(Refusal::bad("Expecting 'Content-Type' to be present".to_owned()));
+            return Err(HttpError::bad_request(
+                "Expecting 'Content-Type' to be present".to_owned(),
+            ));
         };
         let value = String::from_utf8_lossy(value.as_bytes());
         match media_type(&value) {
             "application/json" => Ok(Encoding::Json),
             "application/x-protobuf" => Ok(Encoding::Protobuf),
-            other => Err(Refusal {
+            other => Err(HttpError {
                 code: StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 message: format!(
                     "Expecting 'Content-Type' of application/json or application/x-protobuf, not '{other}'"
@@ -53,11 +55,12 @@ impl Encoding {
         headers: &HeaderMap,
         body: Body,
         limit: usize,
-    ) -> Result<(C, Arc<Charge>), Refusal> {
+    ) -> Result<(C, Arc<Charge>), HttpError> {
         let read = read_body(headers, body, limit, &context.limits, &context.budget);
-        let received = read
-            .await
-            .map_err(|refusal| Refusal { code: refusal.status(), message: refusal.to_string() })?;
+        let received = read.await.map_err(|refusal| HttpError {
+            code: refusal.status(),
+            message: refusal.to_string(),
+        })?;
         let decode = move |body: Bytes| match self {
             Encoding::Json => json::from_slice(&body).map_err(|error| error.to_string()),
             Encoding::Protobuf => {
@@ -65,13 +68,13 @@ impl Encoding {
             }
         };
         let call = received.parse(decode).await.map_err(|error| {
-            Refusal::bad(format!("Failed to parse body into Call protobuf: {error}"))
+            HttpError::bad_request(format!("Failed to parse body into Call protobuf: {error}"))
         })?;
         Ok((call, received.charge))
     }
 
     /// Returns the response encoding: JSON if the caller accepts it or sends no `Accept` header.
-    pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, Refusal> {
+    pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, HttpError> {
         let values: Vec<String> = headers
             .get_all(header::ACCEPT)
             .iter()
@@ -86,7 +89,7 @@ impl Encoding {
         } else if takes(&["application/x-protobuf"]) {
             Ok(Encoding::Protobuf)
         } else {
-            Err(Refusal {
+            Err(HttpError {
                 code: StatusCode::NOT_ACCEPTABLE,
                 message: "Expecting 'Accept' to allow application/json or application/x-protobuf"
                     .to_owned(),
@@ -101,30 +104,30 @@ fn media_type(value: &str) -> &str {
 
 /// A rejected call: an HTTP status and a message.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct HttpError {
     pub(super) code: StatusCode,
     pub(super) message: String,
 }
 
-impl Refusal {
-    pub(super) fn bad(message: String) -> Self {
-        Refusal { code: StatusCode::BAD_REQUEST, message }
+impl HttpError {
+    pub(super) fn bad_request(message: String) -> Self {
+        HttpError { code: StatusCode::BAD_REQUEST, message }
     }
 }
 
-impl From<AccessDenied> for Refusal {
+impl From<AccessDenied> for HttpError {
     fn from(denied: AccessDenied) -> Self {
-        Refusal { code: StatusCode::FORBIDDEN, message: format!("{denied}\n") }
+        HttpError { code: StatusCode::FORBIDDEN, message: format!("{denied}\n") }
     }
 }
 
-impl From<BudgetExhausted> for Refusal {
+impl From<BudgetExhausted> for HttpError {
     fn from(busy: BudgetExhausted) -> Self {
-        Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: busy.to_string() }
+        HttpError { code: StatusCode::SERVICE_UNAVAILABLE, message: busy.to_string() }
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let text = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
         let mut response = (self.code, text, self.message).into_response();

@@ -14,7 +14,7 @@ use mezzo_types::ContainerId;
 use prost::Message;
 
 use super::Context;
-use super::encoding::{Encoding, Refusal};
+use super::encoding::{Encoding, HttpError};
 use crate::event_loop::executors::Subscription;
 
 /// Interval between HEARTBEAT events (Mesos: `DEFAULT_EXECUTOR_HEARTBEAT_INTERVAL`).
@@ -33,11 +33,11 @@ const TASK_GROUP_TASKS: u32 = 1;
 pub(super) fn authenticate(
     context: &Context,
     authorization: Option<&HeaderValue>,
-) -> Result<Option<ExecutorClaims>, Refusal> {
+) -> Result<Option<ExecutorClaims>, HttpError> {
     let Some(tokens) = &context.tokens else { return Ok(None) };
     let Some(claims) = authorization.and_then(|shown| tokens.shown(shown)) else {
         let message = "missing or invalid executor token; send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as `Authorization: Bearer`";
-        return Err(Refusal { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
+        return Err(HttpError { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
     };
     Ok(Some(claims))
 }
@@ -47,13 +47,13 @@ pub(super) fn authenticate(
 pub(super) fn admit(
     claims: Option<&ExecutorClaims>,
     call: &Call,
-) -> Result<Option<ContainerId>, Refusal> {
+) -> Result<Option<ContainerId>, HttpError> {
     let Some(ExecutorClaims { fid, eid, cid }) = claims else { return Ok(None) };
     if (fid, eid) == (&call.framework_id.value, &call.executor_id.value) {
         return Ok(Some(cid.as_str().into()));
     }
     let message = format!("the token belongs to executor '{eid}' of framework '{fid}'");
-    Err(Refusal { code: StatusCode::FORBIDDEN, message })
+    Err(HttpError { code: StatusCode::FORBIDDEN, message })
 }
 
 /// Returns the events of a subscription, with heartbeats between them. The stream ends when the agent closes the

@@ -14,16 +14,16 @@ use mezzo_agent_core::{ExecutorRefusal, validate_call};
 use mezzo_proto::recordio;
 use mezzo_proto::v1::executor::{Call, call};
 
-use super::encoding::{Encoding, Refusal};
+use super::encoding::{Encoding, HttpError};
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
-use crate::event_loop::executors::{Subscription, Unavailable};
+use crate::event_loop::executors::{DispatchError, Subscription};
 
 /// Answers one POST.
 pub(super) async fn handle(context: Context, request: Request) -> Response {
     answer(context, request).await.unwrap_or_else(IntoResponse::into_response)
 }
 
-async fn answer(context: Context, request: Request) -> Result<Response, Refusal> {
+async fn answer(context: Context, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
     let shown = parts.headers.get(header::AUTHORIZATION);
     let claims = match executor::authenticate(&context, shown) {
@@ -36,8 +36,9 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_EXECUTOR_BYTES).await?;
-    validate_call(&call)
-        .map_err(|error| Refusal::bad(format!("Failed to validate Executor::Call: {error}")))?;
+    validate_call(&call).map_err(|error| {
+        HttpError::bad_request(format!("Failed to validate Executor::Call: {error}"))
+    })?;
     let container = executor::admit(claims.as_ref(), &call)?;
     ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
@@ -51,13 +52,13 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
-fn unavailable(error: Unavailable) -> Refusal {
-    Refusal { code: StatusCode::SERVICE_UNAVAILABLE, message: error.to_string() }
+fn unavailable(error: DispatchError) -> HttpError {
+    HttpError { code: StatusCode::SERVICE_UNAVAILABLE, message: error.to_string() }
 }
 
-fn refused(refusal: ExecutorRefusal) -> Refusal {
+fn refused(refusal: ExecutorRefusal) -> HttpError {
     let code = StatusCode::from_u16(refusal.http_code()).unwrap_or(StatusCode::BAD_REQUEST);
-    Refusal { code, message: refusal.to_string() }
+    HttpError { code, message: refusal.to_string() }
 }
 
 /// Builds the streaming response to SUBSCRIBE. The body contains the events in RecordIO framing, one record per HTTP

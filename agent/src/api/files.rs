@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_agent_containerizer::sandbox::beneath::{Refused, is_beneath};
-use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
+use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, is_beneath};
+use mezzo_agent_containerizer::sandbox::changes::{Changes, FileSubscription};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
 use mezzo_agent_containerizer::sandbox::{SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::source::Source;
-use crate::view::{Located, View};
+use crate::view::{TaskLocation, View};
 
 /// Maximum number of file bytes in one response message: large enough to keep the overhead low, small enough to keep
 /// the latency low.
@@ -50,7 +50,7 @@ pub(crate) enum FileError {
     #[error("there is no file '{path}' in the sandbox of task '{task}'")]
     NoFile { path: String, task: TaskId },
     #[error("cannot read '{path}' in the sandbox of task '{task}': {why}")]
-    Refused { path: String, task: TaskId, why: Refused },
+    Refused { path: String, task: TaskId, why: SandboxPathError },
     #[error(transparent)]
     Denied(#[from] AccessDenied),
     #[error(transparent)]
@@ -137,8 +137,8 @@ impl Files {
         });
         let opened = opened.await.map_err(|error| read_error(io::Error::other(error)))?;
         let (source, span) = opened.map_err(|why| match why {
-            Refused::Missing => FileError::NoFile { path: request.path.clone(), task },
-            Refused::Failed(source) => read_error(source),
+            SandboxPathError::Missing => FileError::NoFile { path: request.path.clone(), task },
+            SandboxPathError::Failed(source) => read_error(source),
             why => FileError::Refused { path: request.path.clone(), task, why },
         })?;
         let begin = if positions { span.kept } else { span.held };
@@ -152,7 +152,7 @@ impl Files {
         let followed = match stage.filter(|_| request.follow) {
             Some(stage) => {
                 let written = self.changes.follow(source.file()).map_err(read_error)?;
-                Some(Followed { written, stage })
+                Some(FollowState { written, stage })
             }
             None => None,
         };
@@ -170,7 +170,7 @@ impl Files {
         })
     }
 
-    fn sandbox(&self, located: &Located) -> Result<PathBuf, FileError> {
+    fn sandbox(&self, located: &TaskLocation) -> Result<PathBuf, FileError> {
         let no_sandbox = || FileError::NoSandbox { task: located.task.clone() };
         let container = located.container.clone().ok_or_else(no_sandbox)?;
         let executor = &located.executor;
@@ -245,7 +245,7 @@ fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
 }
 
 /// Opens the sandbox directory of an executor's run.
-pub(super) fn open_run(path: &Path) -> Result<OwnedFd, Refused> {
+pub(super) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(path, flags, Mode::empty())?)
 }
@@ -262,14 +262,14 @@ pub(crate) struct Reader {
     /// True if the reader skips large holes in a sparse file. Such holes can span terabytes.
     skips_holes: bool,
     until: u64,
-    followed: Option<Followed>,
+    followed: Option<FollowState>,
     is_over: bool,
     _place: OpenFile,
 }
 
 #[derive(Debug)]
-struct Followed {
-    written: Following,
+struct FollowState {
+    written: FileSubscription,
     stage: watch::Receiver<TaskStage>,
 }
 
@@ -297,7 +297,7 @@ impl Reader {
             if chunk.is_some() || has_ended {
                 return Ok(chunk);
             }
-            let Some(Followed { written, stage }) = &mut self.followed else { return Ok(None) };
+            let Some(FollowState { written, stage }) = &mut self.followed else { return Ok(None) };
             let is_forgotten = tokio::select! {
                 // Both are cancel-safe.
                 () = written.changed() => false,

@@ -16,12 +16,15 @@ use mezzo_proto::v1::agent::{
 use tokio::sync::{mpsc, watch};
 use tokio::task;
 
-use super::encoding::Refusal;
+use super::encoding::HttpError;
 
 /// Minimum time between two progress reports of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) async fn list(images: &Images, caller: &Caller) -> Result<ListImagesResponse, Refusal> {
+pub(super) async fn list(
+    images: &Images,
+    caller: &Caller,
+) -> Result<ListImagesResponse, HttpError> {
     caller.check(Action::PruneImages, None)?;
     let summaries = blocking(images, |images| images.list().map_err(internal)).await?;
     let stored = |ImageSummary { name, digest, size_bytes, last_used_unix_secs, in_use }| {
@@ -36,7 +39,7 @@ pub(super) fn pull(
     images: &Images,
     caller: &Caller,
     name: &str,
-) -> Result<mpsc::Receiver<Result<PullImageProgress, Refusal>>, Refusal> {
+) -> Result<mpsc::Receiver<Result<PullImageProgress, HttpError>>, HttpError> {
     let audited = AuditGuard::new(caller, format!("PULL_IMAGE {name}"));
     let reference = match permitted(caller, name) {
         Ok(reference) => reference,
@@ -76,7 +79,7 @@ pub(super) fn pull(
     Ok(receiver)
 }
 
-pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), Refusal> {
+pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), HttpError> {
     let audited = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
     let reference = permitted(caller, name);
     let remove = move |images: &Images| {
@@ -94,7 +97,7 @@ pub(super) async fn prune(
     images: &Images,
     caller: &Caller,
     excluded: Vec<String>,
-) -> Result<PruneImagesResponse, Refusal> {
+) -> Result<PruneImagesResponse, HttpError> {
     let audited = AuditGuard::new(caller, "PRUNE_IMAGES".to_owned());
     let permission = caller.check(Action::PruneImages, None);
     let prune = move |images: &Images| {
@@ -111,32 +114,32 @@ pub(super) fn names(images: &[v1::Image]) -> Vec<String> {
     images.iter().filter_map(|image| Some(image.docker.as_ref()?.name.clone())).collect()
 }
 
-fn permitted(caller: &Caller, name: &str) -> Result<Reference, Refusal> {
+fn permitted(caller: &Caller, name: &str) -> Result<Reference, HttpError> {
     caller.check(Action::PruneImages, None)?;
     parse(name)
 }
 
-fn parse(name: &str) -> Result<Reference, Refusal> {
+fn parse(name: &str) -> Result<Reference, HttpError> {
     name.parse().map_err(|error| refusal(StatusCode::BAD_REQUEST, &error))
 }
 
 async fn blocking<T: Send + 'static>(
     images: &Images,
-    work: impl FnOnce(&Images) -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
+    work: impl FnOnce(&Images) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
     let images = images.clone();
     task::spawn_blocking(move || work(&images)).await.map_err(internal)?
 }
 
-fn audit<T>(audited: AuditGuard, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+fn audit<T>(audited: AuditGuard, outcome: Result<T, HttpError>) -> Result<T, HttpError> {
     audited.ended(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
     outcome
 }
 
-fn internal(error: impl Error) -> Refusal {
+fn internal(error: impl Error) -> HttpError {
     refusal(StatusCode::INTERNAL_SERVER_ERROR, &error)
 }
 
-fn refusal(code: StatusCode, error: &impl Error) -> Refusal {
-    Refusal { code, message: chain(error) }
+fn refusal(code: StatusCode, error: &impl Error) -> HttpError {
+    HttpError { code, message: chain(error) }
 }

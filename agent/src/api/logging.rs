@@ -7,7 +7,7 @@ use mezzo_http_server::parse_log_toggle;
 use mezzo_proto::v1::DurationInfo;
 use mezzo_proto::v1::agent::call::SetLoggingLevel;
 
-use super::encoding::Refusal;
+use super::encoding::HttpError;
 use super::operator::{logging_level, set_logging_level};
 
 /// Sets the log level to `level` for `duration`. Returns the current level if the query has neither.
@@ -21,8 +21,8 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
 }
 
 /// Parses the level change that the query requests, if any.
-fn parse_query(query: Option<&str>) -> Result<Option<SetLoggingLevel>, Refusal> {
-    let Some((level, duration)) = parse_log_toggle(query).map_err(Refusal::bad)? else {
+fn parse_query(query: Option<&str>) -> Result<Option<SetLoggingLevel>, HttpError> {
+    let Some((level, duration)) = parse_log_toggle(query).map_err(HttpError::bad_request)? else {
         return Ok(None);
     };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);

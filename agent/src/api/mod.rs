@@ -34,7 +34,7 @@ pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED, endpoint, router, under};
 
-use self::encoding::Refusal;
+use self::encoding::HttpError;
 use crate::event_loop::executors::ExecutorHandle;
 use crate::meter::Meter;
 use crate::view::View;
@@ -76,7 +76,7 @@ pub(crate) struct Context {
 impl Context {
     /// Reserves the size of a decoded request in the API's memory budget. Dropping the returned `Charge` releases the
     /// reservation, so keep it for as long as the request is in memory.
-    fn charge(&self, request: &impl Required) -> Result<Charge, Refusal> {
+    fn charge(&self, request: &impl Required) -> Result<Charge, HttpError> {
         Ok(self.budget.charge(memory_of(request))?)
     }
 }

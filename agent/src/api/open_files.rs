@@ -58,7 +58,7 @@ impl OpenFiles {
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
-        self.files.budget().give_back(&self.principal, 1);
+        self.files.budget().release(&self.principal, 1);
     }
 }
 

@@ -19,7 +19,7 @@ use mezzo_proto::v1::agent::{Call, Response as OperatorResponse};
 use mezzo_telemetry::Verbosity;
 use prost::Message;
 
-use super::encoding::{Encoding, Refusal};
+use super::encoding::{Encoding, HttpError};
 use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, images, statistics};
 use crate::view::Viewer;
 
@@ -34,7 +34,7 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
     answer(context, request).await.unwrap_or_else(IntoResponse::into_response)
 }
 
-async fn answer(context: Context, request: Request) -> Result<Response, Refusal> {
+async fn answer(context: Context, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
@@ -66,7 +66,7 @@ pub(super) async fn invoke<T: Send + 'static>(
     caller: &Caller,
     call: Call,
     write: impl FnOnce(OperatorResponse) -> T + Send + 'static,
-) -> Result<T, Refusal> {
+) -> Result<T, HttpError> {
     let kind = call.r#type();
     let fill: fn(&Viewer<'_>, &mut OperatorResponse) = match kind {
         Type::GetTasks => |view, response| response.get_tasks = Some(view.tasks()),
@@ -96,7 +96,7 @@ pub(super) async fn invoke<T: Send + 'static>(
         fill(&view.seen_by(&caller), &mut response);
         write(response)
     };
-    statistics::off_the_loop(list).await
+    statistics::run_blocking(list).await
 }
 
 fn response_type(kind: Type) -> Option<i32> {
@@ -109,7 +109,7 @@ async fn invoke_other(
     context: &Context,
     caller: &Caller,
     call: &Call,
-) -> Result<OperatorResponse, Refusal> {
+) -> Result<OperatorResponse, HttpError> {
     let kind = call.r#type();
     let mut response = OperatorResponse::default();
     match kind {
@@ -183,7 +183,7 @@ async fn invoke_other(
 }
 
 /// Returns an error if the call's type is unknown or not implemented.
-fn not_implemented(call: &Call) -> Option<Refusal> {
+fn not_implemented(call: &Call) -> Option<HttpError> {
     let number = call.r#type?;
     let message = match Type::try_from(number) {
         Err(_) => format!("call type {number} is unknown"),
@@ -218,7 +218,7 @@ pub(super) fn logging_level() -> u32 {
 }
 
 /// Handles SET_LOGGING_LEVEL, which sets the level temporarily.
-pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), Refusal> {
+pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), HttpError> {
     let audited = AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
     let outcome = match caller.check(Action::SetLogLevel, None) {
         Ok(()) => set_level(order),
@@ -228,10 +228,10 @@ pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Res
     outcome
 }
 
-fn set_level(order: &SetLoggingLevel) -> Result<(), Refusal> {
+fn set_level(order: &SetLoggingLevel) -> Result<(), HttpError> {
     let nanoseconds = order.duration.nanoseconds;
     let nanoseconds = u64::try_from(nanoseconds).map_err(|_| {
-        Refusal::bad(format!(
+        HttpError::bad_request(format!(
             "set_logging_level.duration is {nanoseconds} ns: it must not be negative"
         ))
     })?;
@@ -244,12 +244,12 @@ fn set_level(order: &SetLoggingLevel) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn expected(part: &str) -> Refusal {
-    Refusal::bad(format!("Expecting '{part}' to be present"))
+fn expected(part: &str) -> HttpError {
+    HttpError::bad_request(format!("Expecting '{part}' to be present"))
 }
 
-fn unimplemented(message: String) -> Refusal {
-    Refusal { code: StatusCode::NOT_IMPLEMENTED, message }
+fn unimplemented(message: String) -> HttpError {
+    HttpError { code: StatusCode::NOT_IMPLEMENTED, message }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use mezzo_proto::v1::agent::{
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use super::encoding::Refusal;
+use super::encoding::HttpError;
 use super::files::FileError;
 use super::operator::invoke;
 use super::statistics;
@@ -67,7 +67,7 @@ impl Operator for Api {
     }
 }
 
-pub(super) fn refused(Refusal { code, message }: Refusal) -> Status {
+pub(super) fn refused(HttpError { code, message }: HttpError) -> Status {
     // HTTP error messages end with a newline.
     let message = message.trim_end();
     match code {

@@ -11,9 +11,9 @@ use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 
 use super::browse::answer_text;
-use super::encoding::Refusal;
+use super::encoding::HttpError;
 use super::executor_service::ExecutorService;
-use super::statistics::off_the_loop;
+use super::statistics::run_blocking;
 use super::{
     Context, MAX_MESSAGE_BYTES, browse, executor_grpc, executor_http, images_grpc, logging,
     operator, operator_grpc, state, statistics,
@@ -92,7 +92,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             let metrics = context.metrics.clone();
             // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking thread.
-            match off_the_loop(move || metrics.render_prometheus()).await {
+            match run_blocking(move || metrics.render_prometheus()).await {
                 Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
                 Err(refusal) => refusal.into_response(),
             }
@@ -105,7 +105,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
         "/logging/toggle" => logging::toggle(&caller, query.as_deref()),
         "/flags" => match caller.check(Action::ViewFlags, None) {
             Ok(()) => json(flags(&context)),
-            Err(denied) => Refusal::from(denied).into_response(),
+            Err(denied) => HttpError::from(denied).into_response(),
         },
         "/metrics/snapshot" => json(context.metrics.render_snapshot()),
         _ if under(path, "/api/v1/executor") => match request.method() {

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 use mezzo_agent_containerizer::sandbox::OUTPUTS;
-use mezzo_agent_containerizer::sandbox::beneath::{Refused, open_beneath};
+use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, open_beneath};
 use mezzo_agent_containerizer::sandbox::log::{Log, LogLocks, first_data};
 
 #[derive(Debug)]
@@ -19,7 +19,11 @@ pub(super) enum Source {
 
 impl Source {
     /// Opens a regular file of a sandbox. Blocks.
-    pub(super) fn open(directory: OwnedFd, path: &str, locks: LogLocks) -> Result<Source, Refused> {
+    pub(super) fn open(
+        directory: OwnedFd,
+        path: &str,
+        locks: LogLocks,
+    ) -> Result<Source, SandboxPathError> {
         let file = open_beneath(&directory, path)?;
         let path = path.trim_start_matches("./");
         if OUTPUTS.contains(&path) {

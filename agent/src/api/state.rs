@@ -12,7 +12,7 @@ use mezzo_proto::v1::agent::response::GetFrameworks;
 use mezzo_types::Resources;
 
 use super::browse::answer_text;
-use super::statistics::off_the_loop;
+use super::statistics::run_blocking;
 use super::{Context, MESOS_VERSION};
 use crate::view::{Executor, KnownContainer, Overview, WaitingTask};
 
@@ -20,7 +20,7 @@ use crate::view::{Executor, KnownContainer, Overview, WaitingTask};
 type Key = (String, String);
 
 /// The data for one `/state` response.
-struct Shown<'a> {
+struct StateSnapshot<'a> {
     seen: Overview,
     /// Container id and sandbox path of each executor's newest run.
     runs: HashMap<Key, (String, String)>,
@@ -82,7 +82,7 @@ fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
 pub(super) async fn answer(context: &Context, caller: Caller, query: Option<String>) -> Response {
     // Looking up sandboxes blocks on the disk.
     let context = context.clone();
-    let made = off_the_loop(move || state(&context, &caller)).await;
+    let made = run_blocking(move || state(&context, &caller)).await;
     let answered =
         made.and_then(|json| answer_text(query.as_deref(), &String::from_utf8_lossy(&json)));
     answered.unwrap_or_else(IntoResponse::into_response)
@@ -101,13 +101,13 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
         true => context.flags.as_slice(),
         false => &[],
     };
-    let shown = Shown { seen: view.seen_by(caller).overview(), runs, flags };
+    let shown = StateSnapshot { seen: view.seen_by(caller).overview(), runs, flags };
     let mut out = Vec::new();
     write(&mut out, context, &shown);
     out
 }
 
-fn write(out: &mut Vec<u8>, context: &Context, shown: &Shown<'_>) {
+fn write(out: &mut Vec<u8>, context: &Context, shown: &StateSnapshot<'_>) {
     let Overview { agent: info, total, used: allocated, .. } = &shown.seen;
     let mut object = Object::begin(out);
     object.text("version", MESOS_VERSION);
@@ -158,7 +158,7 @@ fn write(out: &mut Vec<u8>, context: &Context, shown: &Shown<'_>) {
     object.end();
 }
 
-impl Shown<'_> {
+impl StateSnapshot<'_> {
     fn framework(
         &self,
         out: &mut Vec<u8>,

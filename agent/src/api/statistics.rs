@@ -14,26 +14,26 @@ use serde_json::{Value, json};
 
 use super::Context;
 use super::browse::answer_text;
-use super::encoding::Refusal;
-use crate::meter::{Metered, Reading, Readings};
+use super::encoding::HttpError;
+use crate::meter::{MeterTarget, Reading, Readings};
 
 /// Limits concurrent requests that list or measure all tasks, or look up their sandboxes.
 static OVERVIEWS: HeavyWork = HeavyWork::new();
 
 /// Runs slow work on a blocking thread, with limited concurrency.
-pub(super) async fn off_the_loop<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Refusal> {
-    OVERVIEWS.run(work).await.map_err(|_| Refusal {
+) -> Result<T, HttpError> {
+    OVERVIEWS.run(work).await.map_err(|_| HttpError {
         code: StatusCode::INTERNAL_SERVER_ERROR,
         message: "the agent could not build the response; see the agent's log".to_owned(),
     })
 }
 
 /// Measures all containers that the caller may view.
-async fn read(context: &Context, caller: &Caller) -> Result<Readings, Refusal> {
+async fn read(context: &Context, caller: &Caller) -> Result<Readings, HttpError> {
     let meter = context.meter.clone();
-    let readings = off_the_loop(move || meter.all().0).await?;
+    let readings = run_blocking(move || meter.all().0).await?;
     Ok(seen(context, caller, readings))
 }
 
@@ -52,7 +52,7 @@ fn executor(reading: &Reading) -> v1::ExecutorId {
 pub(super) async fn containers(
     context: &Context,
     caller: &Caller,
-) -> Result<GetContainers, Refusal> {
+) -> Result<GetContainers, HttpError> {
     let container = |reading: Reading| get_containers::Container {
         framework_id: Some((&reading.of.framework).into()),
         executor_id: Some(executor(&reading)),
@@ -70,25 +70,25 @@ pub(super) async fn of_tasks(
     context: &Context,
     caller: &Caller,
     request: StatisticsRequest,
-) -> Result<StatisticsResponse, Refusal> {
+) -> Result<StatisticsResponse, HttpError> {
     let only = match (request.framework_id, request.task_id) {
         (None, None) => None,
         (Some(framework), Some(task)) => Some((FrameworkId::from(&framework), TaskId::from(&task))),
         _ => {
             let message = "Expecting 'framework_id' and 'task_id', or neither".to_owned();
-            return Err(Refusal::bad(message));
+            return Err(HttpError::bad_request(message));
         }
     };
     let meter = context.meter.clone();
     let (readings, mut denials) = match only.clone() {
         Some(key) => {
-            let (readings, denials) = off_the_loop(move || meter.one(&key)).await?;
+            let (readings, denials) = run_blocking(move || meter.measure_task(&key)).await?;
             (seen(context, caller, readings), denials)
         }
         None => (read(context, caller).await?, Vec::new()),
     };
     if let (Some((framework, task)), []) = (only, readings.tasks.as_slice()) {
-        return Err(Refusal {
+        return Err(HttpError {
             code: StatusCode::NOT_FOUND,
             message: format!("no task '{task}' of framework '{framework}' runs here"),
         });
@@ -120,7 +120,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn of(query: Option<&str>) -> Result<Self, Refusal> {
+    fn of(query: Option<&str>) -> Result<Self, HttpError> {
         let wanted = Filter {
             container: query_value(query, "container_id"),
             framework: query_value(query, "framework_id"),
@@ -128,7 +128,7 @@ impl Filter {
         };
         match (&wanted.container, &wanted.framework, &wanted.executor) {
             (Some(_), None, None) | (None, Some(_), _) | (None, None, None) => Ok(wanted),
-            _ => Err(Refusal::bad(
+            _ => Err(HttpError::bad_request(
                 "Supported query parameters are container_id only, framework_id only, or \
                  executor_id and framework_id only"
                     .to_owned(),
@@ -136,7 +136,7 @@ impl Filter {
         }
     }
 
-    fn accepts(&self, of: &Metered) -> bool {
+    fn accepts(&self, of: &MeterTarget) -> bool {
         let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
         is(&self.container, of.container.as_str())
             && is(&self.framework, of.framework.as_str())
@@ -162,9 +162,9 @@ pub(super) async fn containers_json(
             let (view, caller) = (context.view.clone(), caller.clone());
             let some = move || {
                 let viewer = view.seen_by(&caller);
-                meter.some(|of| wanted.accepts(of) && viewer.sees_container(of))
+                meter.measure_matching(|of| wanted.accepts(of) && viewer.sees_container(of))
             };
-            off_the_loop(some).await
+            run_blocking(some).await
         }
     };
     list(query, read, |reading| {
@@ -187,7 +187,7 @@ pub(super) async fn statistics_json(
 
 fn list(
     query: Option<&str>,
-    read: Result<Readings, Refusal>,
+    read: Result<Readings, HttpError>,
     entry: impl Fn(&Reading) -> Value,
 ) -> Response {
     let list = read.map(|readings| Value::from_iter(readings.tasks.iter().map(entry)));
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn filters_containers_like_mesos() {
-        let of = Metered {
+        let of = MeterTarget {
             framework: "f".into(),
             task: "e".into(),
             name: String::new(),

@@ -19,7 +19,7 @@ pub(super) struct SandboxPath {
 }
 
 /// A parsed sandbox path. The sandbox need not exist.
-struct Named<'a> {
+struct ParsedSandboxPath<'a> {
     framework: FrameworkId,
     executor: ExecutorId,
     /// `None` selects the latest run.
@@ -45,7 +45,7 @@ impl Files {
 
     /// Resolves a virtual or real path; `None` if there is no such sandbox. Blocks on the disk.
     pub(super) fn place(&self, path: &str) -> Option<SandboxPath> {
-        let Named { framework, executor, container, path } = self.named(path)?;
+        let ParsedSandboxPath { framework, executor, container, path } = self.named(path)?;
         let sandbox = self.find_run(&framework, &executor, container)?;
         Some(SandboxPath { sandbox, path: path.to_owned() })
     }
@@ -56,14 +56,15 @@ impl Files {
         caller: &Caller,
         path: &str,
     ) -> Result<Option<SandboxPath>, AccessDenied> {
-        let Some(Named { framework, executor, container, path }) = self.named(path) else {
+        let Some(ParsedSandboxPath { framework, executor, container, path }) = self.named(path)
+        else {
             return Ok(None);
         };
         let sandbox = self.find_authorized_run(caller, &framework, &executor, container)?;
         Ok(sandbox.map(|sandbox| SandboxPath { sandbox, path: path.to_owned() }))
     }
 
-    fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {
+    fn named<'a>(&self, path: &'a str) -> Option<ParsedSandboxPath<'a>> {
         let below = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
             // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore the agent id in it,
             // because the container id is enough to identify the sandbox.
@@ -86,6 +87,6 @@ impl Files {
             id => Some(ContainerId::from(id)),
         };
         let path = parts.next().unwrap_or_default().trim_end_matches('/');
-        Some(Named { framework, executor, container, path })
+        Some(ParsedSandboxPath { framework, executor, container, path })
     }
 }

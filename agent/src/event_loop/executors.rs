@@ -14,7 +14,7 @@ use mezzo_proto::{MAX_DECODED_BYTES, memory_of};
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
-use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
+use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 
 /// Maximum number of queued events per executor; large enough for any single burst of events. An executor whose queue
 /// overflows is disconnected, and catches up when it resubscribes.
@@ -41,20 +41,20 @@ const EFFECT_BYTES: usize = 128 << 10;
 /// executors disconnect.
 const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
-type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
+type ExecutorCallResult = Result<ExecutorAnswer, ExecutorRefusal>;
 
 /// A message from an executor's connection to the event loop.
 #[derive(Debug)]
 pub(crate) enum ExecutorMessage {
     Call {
-        call: Waiting<Box<Call>>,
+        call: QueuedMessage<Box<Call>>,
         /// Estimated memory of the call, plus the checkpoint records and events that it can cause.
         bytes: usize,
         /// The container id in the executor's authentication token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
-        answer: oneshot::Sender<Answer>,
+        answer: oneshot::Sender<ExecutorCallResult>,
         /// The new event stream, for SUBSCRIBE only.
-        stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+        stream: Option<(ExecutorStreamId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
         /// The call's share of its framework's [`FRAMEWORK_SLOTS`].
         _slots: OwnedSemaphorePermit,
     },
@@ -64,7 +64,7 @@ pub(crate) enum ExecutorMessage {
 
 /// The reason why a call did not reach the event loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unavailable {
+pub(crate) enum DispatchError {
     #[error("the agent is shutting down")]
     ShuttingDown,
     #[error(
@@ -99,8 +99,8 @@ impl ExecutorHandle {
         &self,
         call: Call,
         container: Option<ContainerId>,
-    ) -> Result<Answer, Unavailable> {
-        self.queue(call, container, None).await?.await.map_err(|_| Unavailable::ShuttingDown)
+    ) -> Result<ExecutorCallResult, DispatchError> {
+        self.queue(call, container, None).await?.await.map_err(|_| DispatchError::ShuttingDown)
     }
 
     /// Sends a SUBSCRIBE call to the event loop. If the call is accepted, returns the executor's event stream.
@@ -108,7 +108,7 @@ impl ExecutorHandle {
         &self,
         call: Call,
         container: Option<ContainerId>,
-    ) -> Result<Result<Subscription, ExecutorRefusal>, Unavailable> {
+    ) -> Result<Result<Subscription, ExecutorRefusal>, DispatchError> {
         debug_assert!(call.r#type() == call::Type::Subscribe);
         let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
@@ -116,7 +116,7 @@ impl ExecutorHandle {
         // Create the subscription before waiting, so that its `Drop` reports the stream's end even if this future is
         // cancelled.
         let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
-        let answer = answer.await.map_err(|_| Unavailable::ShuttingDown)?;
+        let answer = answer.await.map_err(|_| DispatchError::ShuttingDown)?;
         Ok(answer.map(|_| subscription))
     }
 
@@ -125,20 +125,20 @@ impl ExecutorHandle {
         &self,
         call: Call,
         container: Option<ContainerId>,
-        stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
-    ) -> Result<oneshot::Receiver<Answer>, Unavailable> {
+        stream: Option<(ExecutorStreamId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
+    ) -> Result<oneshot::Receiver<ExecutorCallResult>, DispatchError> {
         let (framework, call_bytes) = (FrameworkId::from(&call.framework_id), memory_of(&call));
         let updates = call.subscribe.as_ref().map_or(0, |of| of.unacknowledged_updates.len());
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
-        let call = call.ok_or(Unavailable::Busy)?;
+        let call = call.ok_or(DispatchError::Busy)?;
         let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
         let slots = self.slots.of(framework).acquire_many_owned(count).await;
-        let slots = slots.map_err(|_| Unavailable::ShuttingDown)?;
+        let slots = slots.map_err(|_| DispatchError::ShuttingDown)?;
         let (answer, receiver) = oneshot::channel();
         let message =
             ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };
-        self.inbox.send(message).await.map_err(|_| Unavailable::ShuttingDown)?;
+        self.inbox.send(message).await.map_err(|_| DispatchError::ShuttingDown)?;
         Ok(receiver)
     }
 }
@@ -147,14 +147,14 @@ impl ExecutorHandle {
 #[derive(Debug)]
 pub(crate) struct Subscription {
     stream: ExecutorStreamId,
-    events: mpsc::Receiver<Waiting<ExecutorEvent>>,
+    events: mpsc::Receiver<QueuedMessage<ExecutorEvent>>,
     inbox: mpsc::Sender<ExecutorMessage>,
 }
 
 impl Subscription {
     /// Returns the next event, or `None` when the stream has ended. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<ExecutorEvent> {
-        self.events.recv().await.map(Waiting::take)
+        self.events.recv().await.map(QueuedMessage::take)
     }
 }
 
@@ -173,10 +173,10 @@ impl Drop for Subscription {
 /// channel of each call that is not answered yet.
 #[derive(Debug)]
 pub(crate) struct Executors {
-    streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+    streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
     memory: WaitingMemory,
     /// The reply channel and the estimated memory of each unanswered call.
-    requests: HashMap<RequestId, (oneshot::Sender<Answer>, usize)>,
+    requests: HashMap<RequestId, (oneshot::Sender<ExecutorCallResult>, usize)>,
     unanswered_bytes: usize,
     last_request: u64,
 }
@@ -220,7 +220,7 @@ impl Executors {
         }
     }
 
-    pub(crate) fn answer(&mut self, request: RequestId, answer: Answer) {
+    pub(crate) fn answer(&mut self, request: RequestId, answer: ExecutorCallResult) {
         // The caller may have disconnected meanwhile.
         if let Some((waiting, bytes)) = self.requests.remove(&request) {
             self.unanswered_bytes -= bytes;
@@ -318,7 +318,7 @@ mod tests {
         for _ in 0..7 {
             assert!(handle.queue(call.clone(), None, None).await.is_ok());
         }
-        assert_eq!(handle.queue(call, None, None).await.err(), Some(Unavailable::Busy));
+        assert_eq!(handle.queue(call, None, None).await.err(), Some(DispatchError::Busy));
         let mut executors = Executors::new();
         for _ in 0..2 {
             assert!(executors.has_room());

@@ -12,14 +12,14 @@ pub(crate) struct WaitingMemory(Arc<Mutex<FrameworkBudget>>);
 /// A queued outgoing message. Its size counts against its framework's memory limit until the connection takes the
 /// message from the queue.
 #[derive(Debug)]
-pub(crate) struct Waiting<T> {
+pub(crate) struct QueuedMessage<T> {
     message: T,
-    _memory: Option<Counted>,
+    _memory: Option<MemoryCharge>,
 }
 
 /// Returns the message's bytes to the budget when dropped.
 #[derive(Debug)]
-struct Counted {
+struct MemoryCharge {
     memory: WaitingMemory,
     framework: FrameworkId,
     bytes: usize,
@@ -39,15 +39,15 @@ impl WaitingMemory {
         principal: Option<&str>,
         bytes: usize,
         message: T,
-    ) -> Option<Waiting<T>> {
+    ) -> Option<QueuedMessage<T>> {
         let mut budget = self.budget();
         if !budget.fits(framework, principal, bytes) {
             return None;
         }
         budget.take(framework, principal, bytes);
         drop(budget);
-        let memory = Counted { memory: self.clone(), framework: framework.clone(), bytes };
-        Some(Waiting { message, _memory: Some(memory) })
+        let memory = MemoryCharge { memory: self.clone(), framework: framework.clone(), bytes };
+        Some(QueuedMessage { message, _memory: Some(memory) })
     }
 
     fn budget(&self) -> MutexGuard<'_, FrameworkBudget> {
@@ -55,10 +55,10 @@ impl WaitingMemory {
     }
 }
 
-impl<T> Waiting<T> {
+impl<T> QueuedMessage<T> {
     /// Wraps a message without counting its size against any framework's memory limit.
     pub(crate) fn uncounted(message: T) -> Self {
-        Waiting { message, _memory: None }
+        QueuedMessage { message, _memory: None }
     }
 
     pub(crate) fn take(self) -> T {
@@ -66,8 +66,8 @@ impl<T> Waiting<T> {
     }
 }
 
-impl Drop for Counted {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
-        self.memory.budget().give_back(&self.framework, self.bytes);
+        self.memory.budget().release(&self.framework, self.bytes);
     }
 }

@@ -102,7 +102,7 @@ impl AccessFlags {
     /// Returns whether the read-only endpoints, the operator API and the executor API all require authentication. `own`
     /// holds the agent's own TLS and credential flags.
     pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
-        let can_know = self.can_know() || own.tls_ca.is_some();
+        let can_know = self.has_credential_source() || own.tls_ca.is_some();
         let closed = |flag: Option<bool>| flag.unwrap_or(self.requires_authentication(can_know));
         can_know
             && closed(self.authenticate_http_readonly)
@@ -114,10 +114,10 @@ impl AccessFlags {
     /// configured, including client certificates. With `--allow-plaintext`, certificates alone do not make
     /// authentication required, because some callers have no certificate yet.
     fn requires_authentication(&self, can_know: bool) -> bool {
-        self.can_know() || can_know && !self.allow_plaintext
+        self.has_credential_source() || can_know && !self.allow_plaintext
     }
 
-    fn can_know(&self) -> bool {
+    fn has_credential_source(&self) -> bool {
         self.http_credentials.is_some() || self.jwt_keys.is_some()
     }
 
@@ -134,7 +134,7 @@ impl AccessFlags {
         if self.allow_plaintext && acceptor.is_none() {
             return Err(AccessError::NothingEncrypted);
         }
-        let can_know = self.can_know() || acceptor.is_some();
+        let can_know = self.has_credential_source() || acceptor.is_some();
         let default = self.requires_authentication(can_know);
         let tokens = match self.authenticate_http_executors.unwrap_or(default) {
             true => Some(ExecutorTokens::new(&self.key(work_dir)?)),

@@ -7,7 +7,7 @@ use mezzo_agent_accounting::{
     Counters, DELAY_BUCKETS, Denial, DeviceKind, EventKind, Feature, Flow, Flows, Transport, Usage,
     delay_bound_ns,
 };
-use mezzo_agent_containerizer::accounts::Refusal;
+use mezzo_agent_containerizer::accounts::DeniedAccess;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent as told;
 use mezzo_proto::v1::cgroup_info::blkio;
@@ -140,7 +140,7 @@ fn block(counters: &Counters) -> blkio::Statistics {
 }
 
 /// Converts a denied port or device access to its API message. Returns `None` for other events.
-pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
+pub(super) fn denial(refusal: &DeniedAccess) -> Option<told::Denial> {
     let (enforced, what) = match refusal.what {
         EventKind::PortDenied { how, transport, ipv6, port, enforced } => {
             let way = match how {
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn denials_say_what_was_refused() {
-        let refusal = |what| Refusal {
+        let refusal = |what| DeniedAccess {
             time: UNIX_EPOCH + Duration::from_millis(1500),
             process: 12,
             command: "nginx".to_owned(),

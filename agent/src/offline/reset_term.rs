@@ -9,7 +9,7 @@ use mezzo_agent_core::Change;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_store::{Batch, WriteError};
 
-use crate::checkpoint::{CheckpointError, Records, add, store_path};
+use crate::checkpoint::{CheckpointError, CheckpointStore, add, store_path};
 
 /// Failure to reset the highest master election term that the agent has seen. The agent's records are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     if !store_path(work_dir).exists() {
         return Err(ResetTermError::NoRecords(work_dir.to_owned()));
     }
-    let records = Records::open(work_dir)?;
+    let records = CheckpointStore::open(work_dir)?;
     let Some(mut identity) = records.load()?.identity else { return Ok(0) };
     let seen = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
@@ -64,14 +64,14 @@ mod tests {
         add(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
         let position = LaunchPosition { term: u64::MAX, sequence: 3 };
         add(&mut batch, Change::PutLastLaunch(position));
-        let records = Records::open(work.path()).expect("opens");
+        let records = CheckpointStore::open(work.path()).expect("opens");
         records.store().write_and_sync(batch).expect("writes");
         // The store is locked, as it is while the agent runs.
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::Records(_))));
         drop(records);
 
         assert_eq!(reset_term(work.path()).expect("resets"), u64::MAX);
-        let found = Records::open(work.path()).expect("opens").load().expect("reads");
+        let found = CheckpointStore::open(work.path()).expect("opens").load().expect("reads");
         assert_eq!(found.identity, Some(AgentIdentity { highest_term: 0, ..identity }));
         assert_eq!(found.last_launch, LaunchPosition::default());
     }

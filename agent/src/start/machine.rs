@@ -74,10 +74,10 @@ pub(crate) fn resources(
                 .map_err(|e| ResourcesError::Memory(Some(e)))?,
         )
         .ok_or(ResourcesError::Memory(None))?;
-        detected.push(format!("mem:{}", spare(total, GB_IN_MB)));
+        detected.push(format!("mem:{}", minus_system_reserve(total, GB_IN_MB)));
     }
     if missing("disk") {
-        detected.push(format!("disk:{}", spare(disk_mb(work_dir)?, 5 * GB_IN_MB)));
+        detected.push(format!("disk:{}", minus_system_reserve(disk_mb(work_dir)?, 5 * GB_IN_MB)));
     }
     if missing("ports") {
         detected.push("ports:[31000-32000]".to_owned());
@@ -101,7 +101,7 @@ fn without_port_0(resource: &mut Resource) {
 }
 
 /// Returns `total` minus the `system` reserve, but at least half of `total`.
-fn spare(total: u64, system: u64) -> u64 {
+fn minus_system_reserve(total: u64, system: u64) -> u64 {
     if total >= 2 * system { total - system } else { total / 2 }
 }
 
@@ -118,9 +118,9 @@ mod tests {
 
     #[test]
     fn small_machines_offer_half_of_their_capacity() {
-        assert_eq!(spare(8192, 1024), 7168);
-        assert_eq!(spare(2048, 1024), 1024);
-        assert_eq!(spare(1000, 1024), 500);
+        assert_eq!(minus_system_reserve(8192, 1024), 7168);
+        assert_eq!(minus_system_reserve(2048, 1024), 1024);
+        assert_eq!(minus_system_reserve(1000, 1024), 500);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use mezzo_types::{
 };
 
 use super::{Entry, Overview, State, View};
-use crate::meter::Metered;
+use crate::meter::MeterTarget;
 
 /// The agent's state, filtered to the parts that the ACLs let one API caller see.
 #[derive(Debug)]
@@ -149,7 +149,7 @@ impl Viewer<'_> {
     }
 
     /// Returns whether the caller may view a container's usage.
-    pub(crate) fn sees_container(&self, of: &Metered) -> bool {
+    pub(crate) fn sees_container(&self, of: &MeterTarget) -> bool {
         self.sees(Action::ViewContainers, of.framework.as_str(), of.user.as_deref())
     }
 

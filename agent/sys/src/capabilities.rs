@@ -18,7 +18,7 @@ struct Header {
 /// `struct __user_cap_data_struct`, which holds 32 bits of each capability set.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
-struct Half {
+struct CapUserData {
     effective: u32,
     permitted: u32,
     inheritable: u32,
@@ -69,17 +69,17 @@ pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
 
 /// Reads this thread's capability sets, lets `change` modify them, and writes them back. The kernel splits the sets
 /// into two 32-bit halves, so `change` is called twice, each time with the matching 32 bits of `set`.
-fn change_sets(set: u64, change: impl Fn(&mut Half, u32)) -> io::Result<()> {
+fn change_sets(set: u64, change: impl Fn(&mut CapUserData, u32)) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
-    let mut halves = [Half::default(); 2];
-    // SAFETY: for capability version 3, the kernel writes exactly two `Half` structs.
+    let mut halves = [CapUserData::default(); 2];
+    // SAFETY: for capability version 3, the kernel writes exactly two `CapUserData` structs.
     if unsafe { libc::syscall(libc::SYS_capget, &raw mut header, halves.as_mut_ptr()) } == -1 {
         return Err(io::Error::last_os_error());
     }
     for (half, set) in halves.iter_mut().zip([set as u32, (set >> 32) as u32]) {
         change(half, set);
     }
-    // SAFETY: for capability version 3, the kernel reads exactly two `Half` structs.
+    // SAFETY: for capability version 3, the kernel reads exactly two `CapUserData` structs.
     match unsafe { libc::syscall(libc::SYS_capset, &raw const header, halves.as_ptr()) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

@@ -32,7 +32,7 @@ pub fn with_file_access<T: Send>(
 ) -> io::Result<T> {
     thread::scope(|scope| {
         let as_user = || {
-            take_on(user)?;
+            switch_to_user(user)?;
             Ok(work())
         };
         let thread = thread::Builder::new().spawn_scoped(scope, as_user)?;
@@ -45,7 +45,7 @@ pub fn with_file_access<T: Send>(
 }
 
 /// Permanently switches this thread to the user's file permissions.
-fn take_on(user: FileAccess<'_>) -> io::Result<()> {
+fn switch_to_user(user: FileAccess<'_>) -> io::Result<()> {
     let FileAccess { uid, gid, groups } = user;
     // JUSTIFICATION: libc's setgroups() changes all threads.
     // SAFETY: the kernel reads `groups.len()` numbers of 32 bits.

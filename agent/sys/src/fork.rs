@@ -16,25 +16,25 @@ const NAMESPACE_FLAGS: CloneFlags = CloneFlags::CLONE_NEWPID
 
 /// The descriptors that a child keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Keep {
+pub struct KeptFds {
     /// The ranges of numbers to close, both ends included.
     closed: Vec<(libc::c_uint, libc::c_uint)>,
 }
 
-impl Keep {
-    pub fn all() -> Keep {
-        Keep { closed: Vec::new() }
+impl KeptFds {
+    pub fn all() -> KeptFds {
+        KeptFds { closed: Vec::new() }
     }
 
     /// Keeps only the standard streams and `kept`. The child closes all other descriptors right after the fork, so that
     /// a stalled child cannot keep the locks and sockets of a dead parent alive.
-    pub fn only(kept: &[BorrowedFd<'_>]) -> Keep {
+    pub fn only(kept: &[BorrowedFd<'_>]) -> KeptFds {
         let numbers = kept.iter().filter_map(|fd| libc::c_uint::try_from(fd.as_raw_fd()).ok());
         let mut numbers: Vec<libc::c_uint> = (0..3).chain(numbers).collect();
         numbers.sort_unstable();
         let ends = numbers.iter().skip(1).map(|number| number.saturating_sub(1));
         let gaps = numbers.iter().map(|number| number + 1).zip(ends.chain([libc::c_uint::MAX]));
-        Keep { closed: gaps.filter(|(first, last)| first <= last).collect() }
+        KeptFds { closed: gaps.filter(|(first, last)| first <= last).collect() }
     }
 }
 
@@ -58,7 +58,7 @@ pub enum Parent {
 pub fn fork(
     parent: Parent,
     namespaces: CloneFlags,
-    keep: Keep,
+    keep: KeptFds,
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
     check_threads()?;
@@ -77,7 +77,7 @@ pub(crate) fn check_threads() -> io::Result<()> {
 pub(crate) fn copy_process(
     parent: Parent,
     namespaces: CloneFlags,
-    keep: Keep,
+    keep: KeptFds,
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
     if !NAMESPACE_FLAGS.contains(namespaces) {
@@ -120,8 +120,8 @@ mod tests {
     #[test]
     fn refuses_to_fork_multithreaded_process() {
         // The process has several threads already, because the test harness runs each test on its own thread.
-        let error =
-            fork(Parent::This, CloneFlags::empty(), Keep::all(), || 0).expect_err("must not fork");
+        let error = fork(Parent::This, CloneFlags::empty(), KeptFds::all(), || 0)
+            .expect_err("must not fork");
         assert!(error.to_string().contains("threads"), "{error}");
     }
 
@@ -129,9 +129,9 @@ mod tests {
     fn computes_descriptor_ranges_to_close() {
         // SAFETY: the descriptor numbers are only compared, and never passed to a system call.
         let fd = |number| unsafe { BorrowedFd::borrow_raw(number) };
-        assert_eq!(Keep::all().closed, []);
-        assert_eq!(Keep::only(&[]).closed, [(3, libc::c_uint::MAX)]);
+        assert_eq!(KeptFds::all().closed, []);
+        assert_eq!(KeptFds::only(&[]).closed, [(3, libc::c_uint::MAX)]);
         let some = [fd(9), fd(4), fd(3), fd(2), fd(9)];
-        assert_eq!(Keep::only(&some).closed, [(5, 8), (10, libc::c_uint::MAX)]);
+        assert_eq!(KeptFds::only(&some).closed, [(5, 8), (10, libc::c_uint::MAX)]);
     }
 }

@@ -1,6 +1,6 @@
 //! System calls that nix does not offer safely, each behind a safe function.
 //!
-//! - [`fork`], [`Parent`], [`Keep`]: fork of a single-threaded process into new namespaces;
+//! - [`fork`], [`Parent`], [`KeptFds`]: fork of a single-threaded process into new namespaces;
 //! - [`kill_unless_exec_within`]: a time limit for a forked process;
 //! - [`fork_beside`], [`tcp_socket_beside`]: a process, a socket in the namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
@@ -61,7 +61,7 @@ pub use bpf::{
 pub use capabilities::{bound_capabilities, keep_capabilities_across_exec, limit_capabilities};
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
-pub use fork::{Keep, Parent, fork};
+pub use fork::{KeptFds, Parent, fork};
 pub use inherited::inherited_descriptors;
 pub use keyring::join_new_session_keyring;
 pub use kill_timer::kill_unless_exec_within;
@@ -69,8 +69,8 @@ pub use listen_queue::{ListenQueue, listen_queue};
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{
-    Forbidden, allow_writing, attach_beneath_root, attach_mount, attach_mount_at, copy_mount,
-    create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids,
+    MountRestriction, allow_writing, attach_beneath_root, attach_mount, attach_mount_at,
+    copy_mount, create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids,
 };
 pub use net::{bring_loopback_up, tcp_socket_beside};
 pub use nsenter::fork_beside;

@@ -18,7 +18,7 @@ const FSCONFIG_CMD_CREATE: libc::c_uint = 6;
 
 /// A restriction on a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forbidden {
+pub enum MountRestriction {
     Writing,
     /// Forbids setuid programs and device nodes (`nosuid`, `nodev`).
     Privileges,
@@ -101,23 +101,23 @@ fn move_mount(
 const UNCHANGED: libc::mount_attr =
     libc::mount_attr { attr_set: 0, attr_clr: 0, propagation: 0, userns_fd: 0 };
 
-impl Forbidden {
+impl MountRestriction {
     fn attributes(self) -> libc::mount_attr {
         let attr_set = match self {
-            Forbidden::Writing => libc::MOUNT_ATTR_RDONLY,
-            Forbidden::Privileges => libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV,
+            MountRestriction::Writing => libc::MOUNT_ATTR_RDONLY,
+            MountRestriction::Privileges => libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV,
         };
         libc::mount_attr { attr_set, ..UNCHANGED }
     }
 }
 
 /// Restricts the mount at `path` and all mounts below it, in this namespace.
-pub fn forbid(path: &CStr, what: Forbidden) -> io::Result<()> {
+pub fn forbid(path: &CStr, what: MountRestriction) -> io::Result<()> {
     change_attributes(libc::AT_FDCWD, path, AT_RECURSIVE, what.attributes())
 }
 
 /// Restricts an open mount and all mounts below it.
-pub fn forbid_at(mount: BorrowedFd<'_>, what: Forbidden) -> io::Result<()> {
+pub fn forbid_at(mount: BorrowedFd<'_>, what: MountRestriction) -> io::Result<()> {
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, what.attributes())
 }
 

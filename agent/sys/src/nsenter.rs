@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use nix::sched::CloneFlags;
 
-use crate::fork::{Keep, Parent, check_threads, copy_process};
+use crate::fork::{KeptFds, Parent, check_threads, copy_process};
 
 /// The namespaces to enter. If the container shares one of them with the caller, entering that one has no effect.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
@@ -28,5 +28,5 @@ pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Re
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    copy_process(Parent::Ours, CloneFlags::empty(), Keep::all(), child)
+    copy_process(Parent::Ours, CloneFlags::empty(), KeptFds::all(), child)
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_agent_sys::{Keep, Parent, fork};
+use mezzo_agent_sys::{KeptFds, Parent, fork};
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
@@ -95,7 +95,7 @@ impl MinimalContainer {
             | CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWIPC
             | CloneFlags::CLONE_NEWUTS;
-        let pid = fork(Parent::This, namespaces, Keep::all(), child)
+        let pid = fork(Parent::This, namespaces, KeptFds::all(), child)
             .context("cannot fork the container process")?;
         for group in &groups {
             write_existing(&group.join("cgroup.procs"), &pid.to_string()).with_context(|| {

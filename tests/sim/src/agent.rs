@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{
-    ContainerEvent, ContainerSpec, Ending, LaunchStage, Observed, Workload,
+    CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState, Workload,
 };
 use mezzo_agent_core::{Config, Core, Effect, Input, LinkId, ReconfigurationPolicy, ViewChange};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
@@ -102,8 +102,8 @@ impl World {
         let checkpoint = agent.store.load();
         let mut observed = agent.host.observe();
         for record in checkpoint.containers.iter().filter(|record| record.boot_id == boot) {
-            let ended = Observed::Ended { ending: Ending::Unknown, limitation: None };
-            let found = if record.pid > 0 { ended } else { Observed::NotStarted };
+            let ended = ObservedState::Ended { ending: CommandExit::Unknown, limitation: None };
+            let found = if record.pid > 0 { ended } else { ObservedState::NotStarted };
             observed.entry(record.container_id.as_str().into()).or_insert(found);
         }
         let config = Config {
@@ -536,12 +536,12 @@ impl World {
         );
     }
 
-    pub(crate) fn command_ends(&mut self, number: usize, id: &ContainerId, ending: Ending) {
+    pub(crate) fn command_ends(&mut self, number: usize, id: &ContainerId, ending: CommandExit) {
         if !self.agents[number].host.end(id, ending) {
             return;
         }
         self.note(format_args!("host {number}: {} ended, {ending:?}", short(id)));
-        let success = ending == Ending::Status(0);
+        let success = ending == CommandExit::Status(0);
         self.monitor.see(&Fact::Ended { agent: number, container: id, success });
         self.agent_input(
             number,
@@ -553,7 +553,7 @@ impl World {
         if self.agents[number].starts != starts || self.agents[number].process.is_none() {
             return;
         }
-        self.command_ends(number, id, Ending::Status(9));
+        self.command_ends(number, id, CommandExit::Status(9));
         let containers = &mut self.agents[number].host.containers;
         if let Some(container) = containers.get_mut(id) {
             container.destroyed = true;

@@ -1,7 +1,7 @@
 //! Fault injection. Each seed chooses its own mix, so some runs have many faults of a few kinds and other runs have a
 //! few of every kind.
 
-use mezzo_agent_container::Ending;
+use mezzo_agent_container::CommandExit;
 use mezzo_agent_core::Input;
 use mezzo_types::TaskId;
 
@@ -201,7 +201,7 @@ impl World {
             Kind::InitKilled => {
                 let running = self.running(agent);
                 if let Some(container) = self.faults.rng.pick(&running).cloned() {
-                    self.command_ends(agent, &container, Ending::Unknown);
+                    self.command_ends(agent, &container, CommandExit::Unknown);
                 }
             }
             Kind::OperatorKills => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
@@ -46,7 +46,7 @@ pub(crate) enum Command {
     /// The command never started and never will.
     Void,
     Running,
-    Ended(Ending),
+    Ended(CommandExit),
 }
 
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Host {
     }
 
     /// Ends a command. Returns false if it was not running.
-    pub(crate) fn end(&mut self, id: &ContainerId, ending: Ending) -> bool {
+    pub(crate) fn end(&mut self, id: &ContainerId, ending: CommandExit) -> bool {
         match self.containers.get_mut(id) {
             Some(container) if container.runs() => {
                 container.command = Command::Ended(ending);
@@ -111,7 +111,7 @@ impl Host {
     }
 
     /// Returns the containers as a recovering agent finds them. Launches still in progress are cancelled.
-    pub(crate) fn observe(&mut self) -> BTreeMap<ContainerId, Observed> {
+    pub(crate) fn observe(&mut self) -> BTreeMap<ContainerId, ObservedState> {
         let mut observed = BTreeMap::new();
         for (id, container) in &mut self.containers {
             if container.command == Command::Asked {
@@ -119,13 +119,13 @@ impl Host {
             }
             let limitation = container.limited.then(limitation);
             let found = match container.command {
-                Command::Asked | Command::Void => Observed::NotStarted,
-                Command::Running => Observed::Running {
+                Command::Asked | Command::Void => ObservedState::NotStarted,
+                Command::Running => ObservedState::Running {
                     pid: container.pid,
                     start_time_ticks: Host::start_time(container.pid),
                     limitation,
                 },
-                Command::Ended(ending) => Observed::Ended { ending, limitation },
+                Command::Ended(ending) => ObservedState::Ended { ending, limitation },
             };
             observed.insert(id.clone(), found);
         }

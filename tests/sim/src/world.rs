@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use mezzo_agent_container::Ending;
+use mezzo_agent_container::CommandExit;
 use mezzo_master_core::{Config, Input, LinkId, StreamId};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
 use mezzo_proto::v1::scheduler::{Call, Event};
@@ -295,7 +295,7 @@ impl World {
             }
             SimEvent::CommandEnds { agent, boot, container, status } => {
                 if self.agents[agent].boots == boot {
-                    self.command_ends(agent, &container, Ending::Status(status));
+                    self.command_ends(agent, &container, CommandExit::Status(status));
                 }
             }
             SimEvent::Destroys { agent, boot, starts, container } => {

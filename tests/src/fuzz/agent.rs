@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, Ending, Observed};
+use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit, ContainerEvent, ObservedState};
 use mezzo_agent_core::{
     Checkpoint, Config, Core, Effect, ExecutorStreamId, Input, LinkId, RequestId,
 };
@@ -41,10 +41,12 @@ pub(super) fn records(data: &[u8]) {
             _ => {
                 let Ok(record) = ContainerRecord::decode(piece) else { continue };
                 let seen = match kind / 4 % 4 {
-                    0 => Observed::NotStarted,
-                    1 => Observed::Running { pid: 7, start_time_ticks: 9, limitation: None },
-                    2 => Observed::Ended { ending: Ending::Unknown, limitation: None },
-                    _ => Observed::Ended { ending: Ending::Status(256), limitation: None },
+                    0 => ObservedState::NotStarted,
+                    1 => ObservedState::Running { pid: 7, start_time_ticks: 9, limitation: None },
+                    2 => ObservedState::Ended { ending: CommandExit::Unknown, limitation: None },
+                    _ => {
+                        ObservedState::Ended { ending: CommandExit::Status(256), limitation: None }
+                    }
                 };
                 observed.insert(ContainerId::from(record.container_id.as_str()), seen);
                 checkpoint.containers.push(record);
@@ -87,7 +89,7 @@ pub(super) fn messages(data: &[u8]) {
                 );
             }
             (2, Some(container)) => {
-                let ending = Ending::Status(i32::from(kind) << 8);
+                let ending = CommandExit::Status(i32::from(kind) << 8);
                 core.handle(now, Input::Container(ContainerEvent::Exited { container, ending }));
             }
             (3, Some(container)) => {

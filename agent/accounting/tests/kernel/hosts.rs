@@ -46,7 +46,7 @@ fn enforces_ports_and_devices_without_btf() {
     let state = accounting.state();
     let on = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
     assert_eq!(Vec::from_iter(on), [Feature::Network, Feature::Devices]);
-    let said = state.complaints();
+    let said = state.warnings();
     assert_eq!(said.len(), 6);
     assert!(said.iter().all(|line| line.contains("no type information")), "{said:?}");
     let task = rig.granted(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));

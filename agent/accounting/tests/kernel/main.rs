@@ -4,10 +4,10 @@
 mod counting;
 mod devices;
 mod hosts;
+mod libbpf;
 mod network;
 mod offered_ports;
 mod ports;
 mod processes;
 mod rig;
 mod survival;
-mod witness;

@@ -29,7 +29,7 @@ fn open(rig: &Rig, offered: RangeInclusive<u16>) -> Accounting {
     let mut options = rig.options();
     options.offered_ports = offered.collect();
     let accounting = Accounting::open(&options, &[]).expect("opens");
-    assert_eq!(accounting.state().complaints(), Vec::<String>::new());
+    assert_eq!(accounting.state().warnings(), Vec::<String>::new());
     accounting
 }
 

@@ -52,11 +52,11 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
 }
 
 /// Limits a task's memory with the v1 or v2 controller.
-struct Limited {
+struct MemoryCgroup {
     v1: Option<PathBuf>,
 }
 
-impl Limited {
+impl MemoryCgroup {
     fn new(rig: &Rig, task: &Task, bytes: u64) -> Self {
         let v1 = Path::new("/sys/fs/cgroup/memory");
         if v1.join("memory.limit_in_bytes").exists() {
@@ -64,7 +64,7 @@ impl Limited {
             let path = v1.join(name);
             fs::create_dir(&path).expect("a memory cgroup");
             fs::write(path.join("memory.limit_in_bytes"), bytes.to_string()).expect("a limit");
-            return Limited { v1: Some(path) };
+            return MemoryCgroup { v1: Some(path) };
         }
         // Enable the controller from the root down to the test's cgroup.
         let above = rig.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
@@ -74,7 +74,7 @@ impl Limited {
             fs::write(directory.join("cgroup.subtree_control"), "+memory").expect("a controller");
         }
         fs::write(task.cgroup.join("memory.max"), bytes.to_string()).expect("a limit");
-        Limited { v1: None }
+        MemoryCgroup { v1: None }
     }
 
     /// Returns the controller's count of out-of-memory kills.
@@ -95,7 +95,7 @@ impl Limited {
     }
 }
 
-impl Drop for Limited {
+impl Drop for MemoryCgroup {
     fn drop(&mut self) {
         if let Some(path) = &self.v1 {
             eventually("an empty cgroup", || fs::remove_dir(path).ok());
@@ -110,7 +110,7 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
     let task = rig.counted(&accounting, "task");
-    let limited = Limited::new(&rig, &task, LIMIT);
+    let limited = MemoryCgroup::new(&rig, &task, LIMIT);
     let script =
         format!("echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'", limited.entry(), python());
     let child = task.command("", &["sh", "-c", &script]).spawn().expect("starts");

@@ -28,7 +28,7 @@ pub fn time_scale() -> u32 {
 }
 
 /// Returns a timeout that suffices even on a heavily loaded machine.
-fn patience() -> Duration {
+fn wait_timeout() -> Duration {
     Duration::from_secs(60) * time_scale()
 }
 
@@ -68,7 +68,7 @@ impl Rig {
 
     pub fn open(&self) -> Accounting {
         let accounting = Accounting::open(&self.options(), &[]).expect("opens");
-        assert_eq!(accounting.state().complaints(), Vec::<String>::new());
+        assert_eq!(accounting.state().warnings(), Vec::<String>::new());
         accounting
     }
 
@@ -96,7 +96,7 @@ impl Drop for Rig {
     fn drop(&mut self) {
         let _ = fs::write(self.root.join("cgroup.kill"), "1");
         let begin = Instant::now();
-        while remove(&self.root).is_err() && begin.elapsed() < patience() {
+        while remove(&self.root).is_err() && begin.elapsed() < wait_timeout() {
             std::thread::sleep(Duration::from_millis(5));
         }
         let _ = umount2(&self.bpffs(), MntFlags::MNT_DETACH);
@@ -149,7 +149,7 @@ impl Task {
     }
 
     /// Starts a Python program and waits for its first line.
-    pub fn serve(&self, program: &str) -> Served {
+    pub fn serve(&self, program: &str) -> BackgroundProcess {
         let mut child = self
             .command("", &[python(), "-uc", program])
             .stdout(Stdio::piped())
@@ -159,7 +159,7 @@ impl Task {
         let mut first = String::new();
         std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
         assert!(!first.is_empty(), "the program exited without printing a line");
-        Served { child, first: first.trim().to_owned(), _output: output }
+        BackgroundProcess { child, first: first.trim().to_owned(), _output: output }
     }
 
     pub fn usage(&self, accounting: &Accounting) -> Usage {
@@ -168,13 +168,13 @@ impl Task {
 }
 
 /// A program that runs until it is dropped.
-pub struct Served {
+pub struct BackgroundProcess {
     pub child: Child,
     pub first: String,
     _output: std::io::BufReader<std::process::ChildStdout>,
 }
 
-impl Drop for Served {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -194,7 +194,7 @@ pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(begin.elapsed() < patience(), "timed out waiting for {what}");
+        assert!(begin.elapsed() < wait_timeout(), "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use mezzo_agent_accounting::{Accounting, Object, PortPolicy, TakeOver};
+use mezzo_agent_accounting::{Accounting, Object, PortPolicy, ReuseOutcome};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::rig::{Rig, Served, Task, eventually, ports};
+use crate::rig::{BackgroundProcess, Rig, Task, eventually, ports};
 
 /// Tries to bind a forbidden port in a tight loop, and exits if that ever succeeds.
 const PROBER: &str = "import socket\nprint('up')\n\
@@ -20,7 +20,7 @@ const PROBER: &str = "import socket\nprint('up')\n\
 
 struct Prober<'a> {
     task: &'a Task,
-    served: Served,
+    served: BackgroundProcess,
 }
 
 impl<'a> Prober<'a> {
@@ -53,9 +53,9 @@ pub fn hold() -> PathBuf {
     path
 }
 
-struct Owner(Child);
+struct OwnerProcess(Child);
 
-impl Owner {
+impl OwnerProcess {
     fn start(rig: &Rig) -> (Self, String) {
         let options = rig.options();
         let mut command = Command::new(hold());
@@ -66,7 +66,7 @@ impl Owner {
         std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
         // Drain the remaining output, so that the process never blocks.
         std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
-        (Owner(child), first.trim().to_owned())
+        (OwnerProcess(child), first.trim().to_owned())
     }
 
     fn signal(&self, signal: Signal) {
@@ -79,7 +79,7 @@ impl Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for OwnerProcess {
     fn drop(&mut self) {
         // The test may have killed the process already.
         let _ = self.0.kill();
@@ -91,7 +91,7 @@ impl Drop for Owner {
 fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let rig = Rig::new("survival");
     let task = rig.task("task");
-    let (owner, said) = Owner::start(&rig);
+    let (owner, said) = OwnerProcess::start(&rig);
     assert_eq!(said, "Fresh []");
     let mut prober = Prober::new(&task);
     // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a forbidden port in a
@@ -111,12 +111,12 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     owner.kill();
     prober.goes_on(maps);
 
-    let (owner, said) = Owner::start(&rig);
+    let (owner, said) = OwnerProcess::start(&rig);
     assert_eq!(said, "Reused []");
     prober.goes_on(maps);
     owner.kill();
     let accounting = rig.open();
-    assert_eq!(accounting.state().take_over, TakeOver::Reused);
+    assert_eq!(accounting.state().take_over, ReuseOutcome::Reused);
     assert_eq!(accounting.tasks().expect("reads"), [task.id]);
     prober.goes_on(denials(&accounting));
 }
@@ -138,8 +138,8 @@ fn replacing_programs_keeps_enforcement_and_counters() {
         options.object = Object::new(bytes);
         let before = task.usage(&first).counters.port_denials;
         let next = Accounting::open(&options, &[(task.id, grant.clone())]).expect("takes over");
-        assert_eq!(next.state().take_over, TakeOver::Replaced);
-        assert_eq!(next.state().complaints(), Vec::<String>::new());
+        assert_eq!(next.state().take_over, ReuseOutcome::Replaced);
+        assert_eq!(next.state().warnings(), Vec::<String>::new());
         assert!(task.usage(&next).counters.port_denials >= before);
         prober.goes_on(denials(&next));
     }
@@ -157,7 +157,7 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
     let layout = fs::read_dir(&pins).expect("lists").flatten().next().expect("a layout").path();
     fs::rename(&layout, pins.join("v0")).expect("renames");
     let new = Accounting::open(&rig.options(), &[(task.id, grant)]).expect("takes over");
-    assert_eq!(new.state().take_over, TakeOver::Renewed);
+    assert_eq!(new.state().take_over, ReuseOutcome::Renewed);
     assert!(!pins.join("v0").exists());
     prober.goes_on(denials(&new));
 }
@@ -169,7 +169,7 @@ fn renews_programs_after_root_cgroup_is_recreated() {
     fs::remove_dir(&rig.root).expect("an empty cgroup");
     fs::create_dir(&rig.root).expect("a cgroup");
     let accounting = rig.open();
-    assert_eq!(accounting.state().take_over, TakeOver::Renewed);
+    assert_eq!(accounting.state().take_over, ReuseOutcome::Renewed);
     let task = rig.granted(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let mut prober = Prober::new(&task);
     prober.goes_on(denials(&accounting));

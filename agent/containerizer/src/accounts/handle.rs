@@ -6,16 +6,16 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_accounting::{
-    Accounting, Admission, AdmitError, Delays, Feature, Grant, Lost, Options, PortPolicy,
+    Accounting, Admission, AdmitError, Delays, Feature, Grant, LostEvents, Options, PortPolicy,
     ReadError, Status, TaskId as Number, Usage,
 };
 use mezzo_types::ContainerId;
 use tokio::sync::watch;
 
-use super::keeper;
+use super::event_thread;
 use super::pin_directory;
 use super::table::AccountTable;
-use super::{AccountsOptions, Holder, Refusal};
+use super::{AccountOwner, AccountsOptions, DeniedAccess};
 use crate::cgroups::{Cgroups, ContainerCgroup};
 
 /// Handle to eBPF accounting and enforcement for this agent's containers. Cheap to clone.
@@ -33,7 +33,7 @@ pub(super) struct Shared {
     pub(super) table: Mutex<AccountTable>,
     /// Becomes true once the initialization of eBPF accounting has finished, with success or failure.
     opened: watch::Sender<bool>,
-    pub(super) end: keeper::End,
+    pub(super) end: event_thread::ThreadControl,
     /// Ports of local daemons to deny to all containers. They are collected here until eBPF accounting is initialized.
     daemon_ports: Mutex<Vec<u16>>,
 }
@@ -73,7 +73,7 @@ pub struct Totals {
     pub entries: u64,
     pub capacity: u64,
     /// Events dropped because a ring buffer was full.
-    pub lost: Lost,
+    pub lost: LostEvents,
 }
 
 impl Accounts {
@@ -105,7 +105,7 @@ impl Accounts {
             settled: Condvar::new(),
             table: Mutex::default(),
             opened,
-            end: keeper::End::default(),
+            end: event_thread::ThreadControl::default(),
             daemon_ports: Mutex::default(),
         };
         Accounts { shared: Arc::new(shared) }
@@ -114,7 +114,7 @@ impl Accounts {
     /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's previous
     /// run, if any. `there` lists the existing containers. Returns immediately; methods that need the outcome wait for
     /// it.
-    pub(crate) fn begin(&self, there: Vec<(Holder, ContainerCgroup, Grant)>) {
+    pub(crate) fn begin(&self, there: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
@@ -149,7 +149,7 @@ impl Accounts {
             }
         }
         drop(table);
-        keeper::start(Arc::clone(&self.shared), running);
+        event_thread::start(Arc::clone(&self.shared), running);
     }
 
     /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting is unavailable.
@@ -183,7 +183,7 @@ impl Accounts {
     /// if the grant enforces ports.
     pub(crate) fn admit(
         &self,
-        holder: Holder,
+        holder: AccountOwner,
         cgroup: &ContainerCgroup,
         grant: &Grant,
     ) -> Result<(), AdmitFailed> {
@@ -267,9 +267,9 @@ impl Accounts {
     }
 
     /// Returns the port and device accesses that the kernel recently denied to a container, oldest first.
-    pub fn refusals(&self, container: &ContainerId) -> Vec<Refusal> {
+    pub fn denials(&self, container: &ContainerId) -> Vec<DeniedAccess> {
         self.shared.drain();
-        self.shared.table().refusals(container)
+        self.shared.table().denials(container)
     }
 
     /// Returns the wait status that eBPF reported for a container's first process (its init). This is the fallback if
@@ -301,7 +301,7 @@ impl Accounts {
 
     /// Returns the resource usage of each container and the total of all containers. Both come from a single read of
     /// the eBPF maps.
-    pub fn survey(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
+    pub fn usage_snapshot(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
         // Read the totals of removed containers before the maps. A container that is removed in between is then missed
         // once, but never counted twice.
         let (departed, departures) = {
@@ -455,4 +455,4 @@ fn number(cgroup: &ContainerCgroup) -> Result<Number, AdmitFailed> {
 }
 
 /// Containers that are already running when accounting is initialized.
-pub(super) type Running = Vec<Admission>;
+pub(super) type RunningContainers = Vec<Admission>;

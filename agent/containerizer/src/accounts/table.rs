@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use mezzo_agent_accounting::{Denial, Event, EventKind, TaskId as Number, Usage};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
-use super::Refusal;
+use super::DeniedAccess;
 
 /// Maximum number of denied accesses that are kept per container (the latest), and that are logged per container and
 /// minute.
@@ -14,7 +14,7 @@ const MINUTE_NS: u64 = 60_000_000_000;
 
 /// A container, with the framework and the task or executor that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct AccountOwner {
     pub framework: FrameworkId,
     /// The executor's id, or the task's id for a command task, which is its own executor.
     pub task: TaskId,
@@ -23,9 +23,9 @@ pub struct Holder {
 
 #[derive(Debug)]
 struct Entry {
-    holder: Holder,
+    holder: AccountOwner,
     number: Number,
-    refusals: VecDeque<Refusal>,
+    refusals: VecDeque<DeniedAccess>,
     /// Number of denied port and device accesses that were logged since `told_since_ns`; used to rate-limit the log.
     /// `told_since_ns` is a `CLOCK_MONOTONIC` time, like the timestamps of eBPF events.
     told: usize,
@@ -38,8 +38,8 @@ struct Entry {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotableEvent {
     /// The kernel denied the container access to a port or device. Repeats of a recent denial are not reported.
-    Refused(Holder, Refusal),
-    OutOfMemory(Holder),
+    Refused(AccountOwner, DeniedAccess),
+    OutOfMemory(AccountOwner),
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ pub(super) struct AccountTable {
 }
 
 impl AccountTable {
-    pub(super) fn enter(&mut self, holder: Holder, number: Number) {
+    pub(super) fn enter(&mut self, holder: AccountOwner, number: Number) {
         let container = holder.container.clone();
         self.numbers.insert(number, container.clone());
         let refusals = VecDeque::new();
@@ -64,7 +64,7 @@ impl AccountTable {
         self.entries.insert(container, entry);
     }
 
-    pub(super) fn leave(&mut self, container: &ContainerId) -> Option<(Holder, Number)> {
+    pub(super) fn leave(&mut self, container: &ContainerId) -> Option<(AccountOwner, Number)> {
         let entry = self.entries.remove(container)?;
         self.numbers.remove(&entry.number);
         Some((entry.holder, entry.number))
@@ -98,7 +98,7 @@ impl AccountTable {
         self.entries.len()
     }
 
-    pub(super) fn refusals(&self, container: &ContainerId) -> Vec<Refusal> {
+    pub(super) fn denials(&self, container: &ContainerId) -> Vec<DeniedAccess> {
         let entry = self.entries.get(container);
         entry.map(|entry| entry.refusals.iter().cloned().collect()).unwrap_or_default()
     }
@@ -119,8 +119,9 @@ impl AccountTable {
             }
             EventKind::OomKill { .. } => Some(NotableEvent::OutOfMemory(entry.holder.clone())),
             _ => {
-                let refusal = Refusal::of(event)?;
-                let known = entry.refusals.iter().any(|known| alike(&known.what, &refusal.what));
+                let refusal = DeniedAccess::of(event)?;
+                let known =
+                    entry.refusals.iter().any(|known| is_same_denial(&known.what, &refusal.what));
                 if entry.refusals.len() == REFUSALS_MAX {
                     entry.refusals.pop_front();
                 }
@@ -139,7 +140,7 @@ impl AccountTable {
 /// Returns whether two denied accesses count as duplicates. Ephemeral ports differ each time, so their numbers are not
 /// compared. Under `PortPolicy::Observe`, port numbers are never compared, because the event does not say whether the
 /// port was ephemeral.
-fn alike(one: &EventKind, other: &EventKind) -> bool {
+fn is_same_denial(one: &EventKind, other: &EventKind) -> bool {
     let without_port = |what: &EventKind| match *what {
         EventKind::PortDenied { how, transport, ipv6, enforced, .. }
             if !enforced || how == Denial::BindEphemeral =>
@@ -157,8 +158,8 @@ mod tests {
 
     use super::*;
 
-    fn holder(container: &str) -> Holder {
-        Holder { framework: "f".into(), task: "t".into(), container: container.into() }
+    fn holder(container: &str) -> AccountOwner {
+        AccountOwner { framework: "f".into(), task: "t".into(), container: container.into() }
     }
 
     fn event(task: u64, what: EventKind) -> Event {
@@ -218,7 +219,7 @@ mod tests {
         for _ in 0..3 {
             told += usize::from(table.note(&event(1, device(1))).is_some());
         }
-        assert_eq!((told, table.refusals(&"c1".into()).len()), (1, 3));
+        assert_eq!((told, table.denials(&"c1".into()).len()), (1, 3));
         for minor in 2..100 {
             told += usize::from(table.note(&event(1, device(minor))).is_some());
         }
@@ -226,7 +227,7 @@ mod tests {
         let later = Event { time_ns: 2 * MINUTE_NS, ..event(1, device(1)) };
         assert!(table.note(&later).is_some());
         assert!(table.note(&event(1, device(99))).is_none());
-        let kept = table.refusals(&"c1".into());
+        let kept = table.denials(&"c1".into());
         assert_eq!((kept.len(), &kept[15].what), (REFUSALS_MAX, &device(99)));
     }
 }

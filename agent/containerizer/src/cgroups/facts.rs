@@ -78,7 +78,7 @@ pub enum Layout {
 
 /// The cgroup hierarchies that are mounted on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct CgroupMounts {
     /// At most one entry per hierarchy, v1 hierarchies first in the order of their mounts, then v2.
     pub hierarchies: Vec<Hierarchy>,
 }
@@ -95,7 +95,7 @@ pub enum FactsError {
     NoneMounted,
 }
 
-impl Facts {
+impl CgroupMounts {
     /// Reads `/proc/self/mountinfo`, `/proc/self/cgroup` and the list of v2 controllers.
     pub fn probe() -> Result<Self, FactsError> {
         let read = |path: &Path| {
@@ -159,7 +159,7 @@ impl Facts {
         if hierarchies.is_empty() {
             return Err(FactsError::NoneMounted);
         }
-        Ok(Facts { hierarchies })
+        Ok(CgroupMounts { hierarchies })
     }
 
     pub fn layout(&self) -> Layout {

@@ -5,7 +5,7 @@
 //! directory in each of them and, if the v2 tree is mounted, one in that tree. The v2 tree then has no controllers, but
 //! it reports when a container is empty and can kill all its processes with one write.
 //!
-//! - [`Facts`] describes the machine's hierarchies, detected once at startup.
+//! - [`CgroupMounts`] describes the machine's hierarchies, detected once at startup.
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.
 //! - [`ContainerCgroup`] sets one container's limits, reads its usage, kills its processes and removes its cgroups.
 //! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
@@ -33,7 +33,7 @@ mod tests;
 
 pub use container::ContainerCgroup;
 pub use error::CgroupError;
-pub use facts::{Controller, Facts, FactsError, Hierarchy, Layout, Version};
+pub use facts::{CgroupMounts, Controller, FactsError, Hierarchy, Layout, Version};
 pub(crate) use files::watch as watch_descriptor;
 pub use kernel_log::OomVictim;
 pub use limits::{

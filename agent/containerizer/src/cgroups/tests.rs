@@ -22,8 +22,8 @@ const HYBRID_MOUNTS: &str = "\
 41 31 0:38 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw
 ";
 
-fn facts(mounts: &str, own: &str, controllers: &'static str) -> Facts {
-    Facts::parse(mounts, own, |path| {
+fn facts(mounts: &str, own: &str, controllers: &'static str) -> CgroupMounts {
+    CgroupMounts::parse(mounts, own, |path| {
         assert!(path.ends_with("cgroup.controllers"), "{path:?}");
         Ok(controllers.to_owned())
     })
@@ -53,7 +53,8 @@ fn detects_unified_layout_and_missing_cgroups() {
     assert_eq!(facts.layout(), Layout::Unified);
     let v2 = facts.hierarchy_of(Controller::Pids).expect("pids");
     assert_eq!((v2.version, v2.own_path.as_str()), (Version::V2, "/user.slice"));
-    let none = Facts::parse("23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
+    let none =
+        CgroupMounts::parse("23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
     assert!(matches!(none, Err(FactsError::NoneMounted)));
 }
 
@@ -115,24 +116,24 @@ fn finds_oom_victim_by_cgroup_name() {
 struct Root {
     cgroups: Cgroups,
     name: String,
-    facts: Facts,
+    facts: CgroupMounts,
 }
 
 const ALL: [Controller; 3] = [Controller::Cpu, Controller::Memory, Controller::Pids];
 
 impl Root {
     fn new() -> Self {
-        Self::of(Facts::probe().expect("this machine has cgroups"))
+        Self::of(CgroupMounts::probe().expect("this machine has cgroups"))
     }
 
     /// Simulates a machine without the v2 tree. Returns `None` on v2-only machines.
     fn legacy() -> Option<Self> {
-        let mut facts = Facts::probe().expect("this machine has cgroups");
+        let mut facts = CgroupMounts::probe().expect("this machine has cgroups");
         facts.hierarchies.retain(|hierarchy| hierarchy.version == Version::V1);
         (!facts.hierarchies.is_empty()).then(|| Self::of(facts))
     }
 
-    fn of(facts: Facts) -> Self {
+    fn of(facts: CgroupMounts) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("mezzo-test-{}/cgroups-{number}", std::process::id());

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use nix::fcntl::Flock;
 
-use super::{CgroupError, ContainerCgroup, Controller, Facts, Hierarchy, Version, files, limits};
+use super::{
+    CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, Version, files, limits,
+};
 use crate::host::directory_lock::lock_directory;
 use crate::host::open_directory::create_open;
 
@@ -60,7 +62,11 @@ fn has_devices(hierarchy: &Hierarchy) -> bool {
 impl Cgroups {
     /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
     /// controllers, and in the v2 tree if it is mounted. Fails when another agent uses the same root.
-    pub fn open(facts: &Facts, root: &str, needed: &[Controller]) -> Result<Self, CgroupError> {
+    pub fn open(
+        facts: &CgroupMounts,
+        root: &str,
+        needed: &[Controller],
+    ) -> Result<Self, CgroupError> {
         let bad_root = || CgroupError::BadRoot { root: root.to_owned() };
         let parts: Vec<&str> = root.split('/').filter(|part| !part.is_empty()).collect();
         let bad_part = |part: &&str| {

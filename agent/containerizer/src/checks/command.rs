@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mezzo_agent_container::{CheckOutcome, SANDBOX_IN_IMAGE, signal_name};
 use mezzo_agent_launcher::{
-    CheckReport, ClientError, Enter, LauncherClient, RefusalCode, RunAs, check_socket,
+    CheckReport, ClientError, EnterSpec, LauncherClient, RefusalCode, RunAs, check_socket,
 };
 use mezzo_proto::v1;
 use nix::errno::Errno;
@@ -16,7 +16,7 @@ use nix::sys::socket::{MsgFlags, recv};
 use tokio::io::Interest;
 use tokio::task;
 
-use super::{Checks, Target, context, process, too_late};
+use super::{Checks, Target, context, process, timed_out};
 use crate::cgroups::watch_descriptor;
 use crate::{CommandLine, chain, value_of};
 
@@ -59,7 +59,7 @@ pub(super) async fn run_probe(
         None => outcome(socket).await,
         Some(timeout) => match tokio::time::timeout(timeout, outcome(socket)).await {
             Ok(outcome) => outcome,
-            Err(_) => return too_late(timeout),
+            Err(_) => return timed_out(timeout),
         },
     };
     outcome.unwrap_or_else(|error| CheckOutcome::Unavailable(error.to_string()))
@@ -89,7 +89,7 @@ fn enter(
     let client = launcher()
         .ok_or_else(|| StartError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
     let (socket, report) = check_socket()?;
-    let mut enter = Enter {
+    let mut enter = EnterSpec {
         program: line.program,
         arguments: line.arguments,
         environment: own.clone(),

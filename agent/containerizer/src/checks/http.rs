@@ -68,8 +68,8 @@ fn is_redirect(status: StatusCode) -> bool {
 async fn ask(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutcome> {
     let stream = network::connect(target, url.ipv6, url.port).await;
     let stream = stream.map_err(|failed| match failed {
-        network::Failed::Unavailable(why) => CheckOutcome::Unavailable(why),
-        network::Failed::Refused(error) => {
+        network::ConnectFailure::Unavailable(why) => CheckOutcome::Unavailable(why),
+        network::ConnectFailure::Refused(error) => {
             CheckOutcome::Failed(format!("could not connect to port {}: {error}", url.port))
         }
     })?;

@@ -114,8 +114,10 @@ impl Checks {
                 within(timeout, async {
                     match connected.await {
                         Ok(_) => CheckOutcome::Connected(true),
-                        Err(network::Failed::Unavailable(why)) => CheckOutcome::Unavailable(why),
-                        Err(network::Failed::Refused(_)) => CheckOutcome::Connected(false),
+                        Err(network::ConnectFailure::Unavailable(why)) => {
+                            CheckOutcome::Unavailable(why)
+                        }
+                        Err(network::ConnectFailure::Refused(_)) => CheckOutcome::Connected(false),
                     }
                 })
                 .await
@@ -134,10 +136,10 @@ async fn within(
     let Some(timeout) = timeout else { return look.await };
     match tokio::time::timeout(timeout, look).await {
         Ok(outcome) => outcome,
-        Err(_) => too_late(timeout),
+        Err(_) => timed_out(timeout),
     }
 }
 
-fn too_late(timeout: Duration) -> CheckOutcome {
+fn timed_out(timeout: Duration) -> CheckOutcome {
     CheckOutcome::Failed(format!("timed out after {} s (timeout_seconds)", timeout.as_secs_f64()))
 }

@@ -14,7 +14,7 @@ use super::{Target, process};
 
 /// Failure to connect to a task.
 #[derive(Debug)]
-pub(super) enum Failed {
+pub(super) enum ConnectFailure {
     /// The task did not accept the connection.
     Refused(io::Error),
     /// The agent could not attempt the connection.
@@ -25,9 +25,14 @@ pub(super) fn address(ipv6: bool, port: u16) -> SocketAddr {
     if ipv6 { (Ipv6Addr::LOCALHOST, port).into() } else { (Ipv4Addr::LOCALHOST, port).into() }
 }
 
-pub(super) async fn connect(target: &Target, ipv6: bool, port: u16) -> Result<TcpStream, Failed> {
-    let socket = socket(target, ipv6).await.map_err(|e| Failed::Unavailable(e.to_string()))?;
-    socket.connect(address(ipv6, port)).await.map_err(Failed::Refused)
+pub(super) async fn connect(
+    target: &Target,
+    ipv6: bool,
+    port: u16,
+) -> Result<TcpStream, ConnectFailure> {
+    let socket =
+        socket(target, ipv6).await.map_err(|e| ConnectFailure::Unavailable(e.to_string()))?;
+    socket.connect(address(ipv6, port)).await.map_err(ConnectFailure::Refused)
 }
 
 async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {

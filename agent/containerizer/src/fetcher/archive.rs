@@ -9,7 +9,7 @@ use flate2::read::MultiGzDecoder;
 use tokio_util::sync::CancellationToken;
 
 use super::Context;
-use super::decoder::{self, Memory};
+use super::decoder::{self, DecoderLimits};
 use super::error::FetchFault;
 use super::input::Input;
 use super::sparse::SparseWriter;
@@ -67,11 +67,11 @@ pub(super) fn unpack(
     let unpacked = match kind {
         Kind::Zip => unpack_zip(&input, tree, context),
         Kind::Gzip => {
-            let content = Metered::new(MultiGzDecoder::new(input), context);
+            let content = LimitedDecoder::new(MultiGzDecoder::new(input), context);
             unpack_gzip(content, name, tree)
         }
         Kind::Tar => decoder::open(input, context)
-            .and_then(|content| unpack_tar(Metered::new(content, context), tree, context)),
+            .and_then(|content| unpack_tar(LimitedDecoder::new(content, context), tree, context)),
     };
     // Check for cancellation first, because the decoders report a cancelled read as a damaged archive.
     context.check_cancelled().and(unpacked)
@@ -121,8 +121,9 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
 fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
     let bad = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
     // The buffer is small because every seek discards it.
-    let open =
-        |input, memory: Memory| Ok(zip_list::open(BufReader::new(input), memory.zip_list_bytes)?);
+    let open = |input, memory: DecoderLimits| {
+        Ok(zip_list::open(BufReader::new(input), memory.zip_list_bytes)?)
+    };
     let mut opened = decoder::with_memory(input, context, open)?;
     let archive = &mut opened.inner;
     if archive.len() as u64 > context.limits.entries {
@@ -155,7 +156,8 @@ fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), F
         }
         // Start counting at the bytes that earlier entries have unpacked, because the size limit applies to the whole
         // archive.
-        let mut content = Metered { passed: unpacked, ..Metered::new(entry, context) };
+        let mut content =
+            LimitedDecoder { passed: unpacked, ..LimitedDecoder::new(entry, context) };
         if is_symlink {
             let mut target = Vec::new();
             (&mut content).take(TARGET_MAX + 1).read_to_end(&mut target).map_err(read_fault)?;
@@ -219,35 +221,35 @@ fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> 
 
 /// A reader that counts decompressed bytes, and fails at the size limit or on cancellation. Headers count too, so the limit
 /// also bounds the time spent on an archive.
-struct Metered<R> {
+struct LimitedDecoder<R> {
     inner: R,
     passed: u64,
     limit: u64,
     cancel: CancellationToken,
 }
 
-impl<R> Metered<R> {
-    fn new(inner: R, context: &Context<'_>) -> Metered<R> {
+impl<R> LimitedDecoder<R> {
+    fn new(inner: R, context: &Context<'_>) -> LimitedDecoder<R> {
         let limit = context.limits.unpacked_bytes;
-        Metered { inner, passed: 0, limit, cancel: context.cancel.clone() }
+        LimitedDecoder { inner, passed: 0, limit, cancel: context.cancel.clone() }
     }
 }
 
 /// Carries a `FetchFault` through code that only passes on `io::Error`.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Stopped(FetchFault);
+struct WrappedFault(FetchFault);
 
-impl<R: Read> Read for Metered<R> {
+impl<R: Read> Read for LimitedDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.cancel.is_cancelled() {
-            return Err(io::Error::other(Stopped(FetchFault::Cancelled)));
+            return Err(io::Error::other(WrappedFault(FetchFault::Cancelled)));
         }
         let length = self.inner.read(buffer)?;
         self.passed += length as u64;
         if self.passed > self.limit {
             let fault = FetchFault::UnpacksTooLarge { limit: self.limit };
-            return Err(io::Error::other(Stopped(fault)));
+            return Err(io::Error::other(WrappedFault(fault)));
         }
         Ok(length)
     }
@@ -255,8 +257,8 @@ impl<R: Read> Read for Metered<R> {
 
 /// Extracts a wrapped `FetchFault`. Any other error means that the archive is corrupt.
 pub(super) fn read_fault(error: io::Error) -> FetchFault {
-    match error.downcast::<Stopped>() {
-        Ok(Stopped(fault)) => fault,
+    match error.downcast::<WrappedFault>() {
+        Ok(WrappedFault(fault)) => fault,
         Err(error) => FetchFault::BadArchive(error.to_string()),
     }
 }

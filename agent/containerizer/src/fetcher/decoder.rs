@@ -47,7 +47,7 @@ impl Compression {
 
 /// Limits on the memory that unpacking an archive may use.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Memory {
+pub(super) struct DecoderLimits {
     xz_bytes: u64,
     /// Maximum size of the zstd window in bytes, as a power of two.
     zstd_window_log: u32,
@@ -57,9 +57,11 @@ pub(super) struct Memory {
 }
 
 /// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip entries.
-const USUAL: Memory = Memory { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list_bytes: 2 << 20 };
+const USUAL: DecoderLimits =
+    DecoderLimits { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list_bytes: 2 << 20 };
 /// Large limits: enough for every preset of xz and zstd, and for about 150,000 zip entries.
-const LARGE: Memory = Memory { xz_bytes: 256 << 20, zstd_window_log: 27, zip_list_bytes: 16 << 20 };
+const LARGE: DecoderLimits =
+    DecoderLimits { xz_bytes: 256 << 20, zstd_window_log: 27, zip_list_bytes: 16 << 20 };
 
 /// Opens a tar archive and decompresses it if necessary.
 ///
@@ -88,30 +90,30 @@ pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>,
 pub(super) fn with_memory<T>(
     input: &Input,
     context: &Context<'_>,
-    open: fn(Input, Memory) -> io::Result<T>,
-) -> Result<Opened<T>, FetchFault> {
+    open: fn(Input, DecoderLimits) -> io::Result<T>,
+) -> Result<OpenArchive<T>, FetchFault> {
     let attempt = |memory| open(input.reopen()?, memory);
     if let Ok(inner) = attempt(USUAL) {
-        return Ok(Opened { inner, _permit: None });
+        return Ok(OpenArchive { inner, _permit: None });
     }
     let permit = context.large_archives.acquire(context)?;
-    Ok(Opened { inner: attempt(LARGE).map_err(unusable)?, _permit: Some(permit) })
+    Ok(OpenArchive { inner: attempt(LARGE).map_err(unusable)?, _permit: Some(permit) })
 }
 
-fn xz(input: Input, memory: Memory) -> io::Result<impl Read + use<>> {
+fn xz(input: Input, memory: DecoderLimits) -> io::Result<impl Read + use<>> {
     let stream = Stream::new_stream_decoder(memory.xz_bytes, CONCATENATED)?;
-    begun(XzDecoder::new_stream(input, stream))
+    read_first_block(XzDecoder::new_stream(input, stream))
 }
 
-fn zstd(input: Input, memory: Memory) -> io::Result<impl Read + use<>> {
+fn zstd(input: Input, memory: DecoderLimits) -> io::Result<impl Read + use<>> {
     let mut decoder = zstd::Decoder::new(input)?;
     decoder.window_log_max(memory.zstd_window_log)?;
-    begun(decoder)
+    read_first_block(decoder)
 }
 
 /// Decompresses the first bytes in advance, so that a memory limit that is too low causes an error now instead of
 /// during unpacking.
-fn begun<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
+fn read_first_block<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     let mut decoder = BufReader::new(decoder);
     decoder.fill_buf()?;
     Ok(decoder)
@@ -123,12 +125,12 @@ fn unusable(error: io::Error) -> FetchFault {
 
 /// An open archive. If the archive needed the higher memory limits ([`LARGE`]), this value also holds the [`Permit`]
 /// for those limits.
-pub(super) struct Opened<T> {
+pub(super) struct OpenArchive<T> {
     pub(super) inner: T,
     _permit: Option<Permit>,
 }
 
-impl<R: Read> Read for Opened<R> {
+impl<R: Read> Read for OpenArchive<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.inner.read(buffer)
     }
@@ -137,15 +139,15 @@ impl<R: Read> Read for Opened<R> {
 /// The principals that are currently unpacking a memory-hungry archive. Unauthenticated frameworks share the entry
 /// `None`. Clones share the set.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LargeArchives(Arc<Users>);
+pub(super) struct LargeArchives(Arc<PermitHolders>);
 
 #[derive(Debug, Default)]
-struct Users {
+struct PermitHolders {
     principals: Mutex<BTreeSet<Option<String>>>,
     one_left: Condvar,
 }
 
-impl Users {
+impl PermitHolders {
     fn principals(&self) -> MutexGuard<'_, BTreeSet<Option<String>>> {
         self.principals.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -29,9 +29,9 @@ use super::error::FetchFault;
 const ANY_USER: FileAccess<'_> = FileAccess { uid: UNMAPPED_ID, gid: UNMAPPED_ID, groups: &[] };
 
 /// Device and inode numbers, which are the same through every bind mount.
-type Identity = (u64, u64);
+type InodeId = (u64, u64);
 
-fn identity(facts: &Metadata) -> Identity {
+fn identity(facts: &Metadata) -> InodeId {
     (facts.dev(), facts.ino())
 }
 
@@ -43,7 +43,7 @@ pub(super) fn open(
 ) -> Result<File, FetchFault> {
     // Look up the inodes of the hidden paths before switching to the task's user, who may lack access to them. Skip
     // paths that do not exist.
-    let hidden: Vec<Identity> =
+    let hidden: Vec<InodeId> =
         hidden.iter().flat_map(fs::metadata).map(|facts| identity(&facts)).collect();
     let open = || {
         let file = open_regular(path)?;
@@ -94,7 +94,7 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
 
 /// Returns whether the file or one of its parent directories is in `hidden`. Runs with the permissions of the task's
 /// user, because root may lack access on a network file system.
-fn is_hidden(file: &File, hidden: &[Identity]) -> io::Result<bool> {
+fn is_hidden(file: &File, hidden: &[InodeId]) -> io::Result<bool> {
     if hidden.contains(&identity(&file.metadata()?)) {
         return Ok(true);
     }

@@ -50,7 +50,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use error::{FetchError, FetchFault};
 
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 use archive::Kind;
 use decoder::LargeArchives;
 use download::Destination;
@@ -165,7 +165,7 @@ impl Fetcher {
             principal,
             large_archives: &self.large_archives,
         };
-        let owner = user.map(|user| Owner { uid: user.uid, gid: user.gid });
+        let owner = user.map(|user| FileOwner { uid: user.uid, gid: user.gid });
         let fetch = |uri: &Uri| {
             let fetched = Tree::open(sandbox, owner)
                 .and_then(|tree| fetch_one(uri, &tree, user, self.cache.as_ref(), &context));

@@ -9,7 +9,7 @@ use super::error::FetchFault;
 /// Only time spent waiting for the server counts, so a slow disk is not blamed on the server. Timing starts with the
 /// first bytes of the response, so the server may take time to prepare it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct SpeedCheck {
     period: Duration,
     /// Minimum speed, in bytes per second.
     minimum: u64,
@@ -17,9 +17,9 @@ pub(super) struct Pace {
     received: u64,
 }
 
-impl Pace {
-    pub(super) fn new(period: Duration, minimum: u64) -> Pace {
-        Pace { period, minimum, waited: Duration::ZERO, received: 0 }
+impl SpeedCheck {
+    pub(super) fn new(period: Duration, minimum: u64) -> SpeedCheck {
+        SpeedCheck { period, minimum, waited: Duration::ZERO, received: 0 }
     }
 
     /// Starts a new measurement period.
@@ -36,7 +36,7 @@ impl Pace {
         if self.waited < self.period {
             return Ok(());
         }
-        let Pace { minimum, waited, received, .. } = *self;
+        let SpeedCheck { minimum, waited, received, .. } = *self;
         let speed = (received as f64 / waited.as_secs_f64()) as u64;
         if speed < minimum {
             return Err(FetchFault::TooSlow { received, seconds: waited.as_secs(), minimum });
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn refuses_a_server_that_sends_single_bytes() {
-        let mut pace = Pace::new(60 * SECOND, 1024);
+        let mut pace = SpeedCheck::new(60 * SECOND, 1024);
         for _ in 0..3 {
             pace.count(20 * SECOND, 1).expect("a minute has not passed since the first byte");
         }
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn accepts_the_minimum_speed_late_answers_and_pauses() {
-        let mut pace = Pace::new(60 * SECOND, 1024);
+        let mut pace = SpeedCheck::new(60 * SECOND, 1024);
         pace.count(59 * SECOND, 1).expect("a late answer");
         for _ in 0..600 {
             pace.count(SECOND, 1024).expect("the minimum speed");

@@ -17,13 +17,13 @@ use tempfile::TempDir;
 use super::*;
 
 /// A test server's handler for a request path.
-type Answer = dyn Fn(&str, &mut TcpStream) + Send + Sync;
+type PathHandler = dyn Fn(&str, &mut TcpStream) + Send + Sync;
 
 /// Starts an HTTP server on the loopback interface that answers one request per connection until the test ends.
 fn serve(answer: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let answer: Arc<Answer> = Arc::new(answer);
+    let answer: Arc<PathHandler> = Arc::new(answer);
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();

@@ -17,7 +17,7 @@ use nix::sys::stat::{Mode, fchmod, mkdirat};
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, unlinkat};
 
 use super::error::FetchFault;
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 
 /// Mask of the mode bits that are kept: the permissions, without setuid, setgid and sticky.
 const PERMISSIONS: u32 = 0o777;
@@ -25,11 +25,11 @@ const PERMISSIONS: u32 = 0o777;
 /// The sandbox directory in which the fetcher creates files, and the user who will own those files.
 pub(super) struct Tree {
     root: OwnedFd,
-    owner: Option<Owner>,
+    owner: Option<FileOwner>,
 }
 
 impl Tree {
-    pub(super) fn open(path: &Path, owner: Option<Owner>) -> Result<Tree, FetchFault> {
+    pub(super) fn open(path: &Path, owner: Option<FileOwner>) -> Result<Tree, FetchFault> {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
         let root = open(path, flags, Mode::empty()).map_err(|errno| fault("open", path, errno))?;
         Ok(Tree { root, owner })

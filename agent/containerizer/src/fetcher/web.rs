@@ -19,7 +19,7 @@ use tokio_rustls::rustls::crypto::ring;
 
 use super::Context;
 use super::error::FetchFault;
-use super::pace::Pace;
+use super::pace::SpeedCheck;
 
 /// Maximum number of redirects.
 const REDIRECTS_MAX: u32 = 10;
@@ -36,7 +36,7 @@ pub(super) struct WebAnswer<'a> {
     /// Always `Some`, until `drop` takes the runtime to shut it down in the background.
     runtime: Option<Runtime>,
     response: Response,
-    pace: Pace,
+    pace: SpeedCheck,
     /// Bytes that were received but not read yet.
     rest: Bytes,
 }
@@ -61,7 +61,7 @@ impl<'a> WebAnswer<'a> {
                 return Err(fault);
             }
         };
-        let pace = Pace::new(context.limits.stall, context.limits.minimum_speed);
+        let pace = SpeedCheck::new(context.limits.stall, context.limits.minimum_speed);
         Ok(WebAnswer { context, runtime: Some(runtime), response, pace, rest: Bytes::new() })
     }
 

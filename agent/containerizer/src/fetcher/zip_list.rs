@@ -30,15 +30,15 @@ const SEEK_BYTES: u64 = 512;
 pub(super) fn open<R: Read + Seek>(
     input: R,
     bytes_max: u64,
-) -> Result<ZipArchive<Limited<R>>, ZipError> {
+) -> Result<ZipArchive<LimitedReader<R>>, ZipError> {
     let left = Rc::new(Cell::new(Some(bytes_max)));
-    let archive = ZipArchive::new(Limited { input, bytes_max, left: Rc::clone(&left) })?;
+    let archive = ZipArchive::new(LimitedReader { input, bytes_max, left: Rc::clone(&left) })?;
     left.set(None);
     Ok(archive)
 }
 
 /// A reader that fails after a limited number of bytes.
-pub(super) struct Limited<R> {
+pub(super) struct LimitedReader<R> {
     input: R,
     bytes_max: u64,
     /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's list of entries has
@@ -46,7 +46,7 @@ pub(super) struct Limited<R> {
     left: Rc<Cell<Option<u64>>>,
 }
 
-impl<R> Limited<R> {
+impl<R> LimitedReader<R> {
     /// Counts `bytes` towards the limit, and fails if they exceed it.
     fn charge(&self, bytes: u64) -> io::Result<()> {
         let Some(left) = self.left.get() else {
@@ -63,7 +63,7 @@ impl<R> Limited<R> {
     }
 }
 
-impl<R: Read> Read for Limited<R> {
+impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.input.read(buffer)?;
         self.charge(read as u64)?;
@@ -71,7 +71,7 @@ impl<R: Read> Read for Limited<R> {
     }
 }
 
-impl<R: Read + Seek> Seek for Limited<R> {
+impl<R: Read + Seek> Seek for LimitedReader<R> {
     /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list above `bytes_max`.
     /// The zip crate seeks to that record, and allocates memory for the announced sizes before it reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::nvml::Answer;
+use super::nvml::NvmlOutcome;
 use super::{Inventory, NamedError, named, nvml};
 
 /// Options for GPU discovery.
@@ -41,11 +41,11 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
     let library = options.nvml_library.as_ref();
     tracing::debug!("querying the NVIDIA Management Library (NVML) for GPUs");
     match nvml::ask(library.map(|path| path.as_os_str()), Path::new("/dev")) {
-        Answer::Found(inventory) => {
+        NvmlOutcome::Found(inventory) => {
             tracing::info!(gpus = inventory.len(), "detected GPUs with NVML");
             Ok(inventory)
         }
-        Answer::Absent => match library {
+        NvmlOutcome::Absent => match library {
             Some(path) => Err(DiscoverError::NoLibrary(path.clone())),
             None => {
                 tracing::info!(
@@ -55,7 +55,7 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
                 Ok(Inventory::default())
             }
         },
-        Answer::Failed(error) => {
+        NvmlOutcome::Failed(error) => {
             tracing::warn!(
                 error = crate::chain(&error),
                 "no GPUs detected: the NVIDIA Management Library (NVML) failed; check that the \

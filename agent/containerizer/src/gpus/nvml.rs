@@ -18,7 +18,7 @@ const GPUS_MAX: u32 = 1024;
 
 /// The result of querying NVML.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum NvmlOutcome {
     Found(Inventory),
     /// The NVML library is not installed.
     Absent,
@@ -28,7 +28,7 @@ pub(super) enum Answer {
 
 /// Queries the library at `path`, or the default library. `nodes` is the directory of the device nodes. Can take
 /// seconds while the driver wakes up.
-pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> Answer {
+pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> NvmlOutcome {
     let path = path.unwrap_or(OsStr::new(LIBRARY));
     match list(path, nodes) {
         Ok(gpus) => {
@@ -39,10 +39,10 @@ pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> Answer {
                     "NVML reported the same GPU twice; ignoring the duplicate"
                 );
             }
-            Answer::Found(inventory)
+            NvmlOutcome::Found(inventory)
         }
-        Err(error) if is_absent(&error, path) => Answer::Absent,
-        Err(error) => Answer::Failed(error),
+        Err(error) if is_absent(&error, path) => NvmlOutcome::Absent,
+        Err(error) => NvmlOutcome::Failed(error),
     }
 }
 

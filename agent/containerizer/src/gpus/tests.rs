@@ -10,7 +10,7 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use proptest::prelude::*;
 
 use super::assignments::Assignments;
-use super::nvml::{self, Answer};
+use super::nvml::{self, NvmlOutcome};
 use super::*;
 
 /// Major number of NVIDIA GPUs (Linux, `Documentation/admin-guide/devices.txt`).
@@ -39,7 +39,7 @@ fn node(directory: &Path, name: &str, minor: u32) -> PathBuf {
 
 fn asked(path: impl AsRef<OsStr>, nodes: &Path) -> Inventory {
     match nvml::ask(Some(path.as_ref()), nodes) {
-        Answer::Found(inventory) => inventory,
+        NvmlOutcome::Found(inventory) => inventory,
         other => panic!("{other:?}"),
     }
 }
@@ -67,13 +67,19 @@ fn detects_only_gpus_with_device_nodes() {
 fn distinguishes_failing_library_from_missing_library() {
     let directory = tempfile::tempdir().expect("tempdir");
     let broken = library(directory.path(), "BROKEN");
-    assert!(matches!(nvml::ask(Some(broken.as_os_str()), directory.path()), Answer::Failed(_)));
+    assert!(matches!(
+        nvml::ask(Some(broken.as_os_str()), directory.path()),
+        NvmlOutcome::Failed(_)
+    ));
     let no_library = directory.path().join("empty.so");
     std::fs::write(&no_library, "").expect("writes");
-    assert!(matches!(nvml::ask(Some(no_library.as_os_str()), directory.path()), Answer::Failed(_)));
+    assert!(matches!(
+        nvml::ask(Some(no_library.as_os_str()), directory.path()),
+        NvmlOutcome::Failed(_)
+    ));
     // This library is not in the search path, just as `libnvidia-ml.so.1` is not on most machines.
     let absent = nvml::ask(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
-    assert!(matches!(absent, Answer::Absent), "{absent:?}");
+    assert!(matches!(absent, NvmlOutcome::Absent), "{absent:?}");
     // If the NVML library fails, discovery succeeds and finds no GPUs.
     let options = GpuOptions { nvml_library: Some(broken), ..GpuOptions::default() };
     assert!(discover(&options).expect("goes on").is_empty());

@@ -11,10 +11,10 @@ use nix::fcntl::{Flock, FlockArg};
 /// Pause between two attempts. The kernel has no call that waits for a lock with a time limit.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Locks a directory for this process. Returns `None` if another process still has the lock after `patience`. Every
+/// Locks a directory for this process. Returns `None` if another process still has the lock after `timeout`. Every
 /// user who can open the directory can lock it.
-pub(crate) fn lock_directory(path: &Path, patience: Duration) -> io::Result<Option<Flock<File>>> {
-    let end = Instant::now() + patience;
+pub(crate) fn lock_directory(path: &Path, timeout: Duration) -> io::Result<Option<Flock<File>>> {
+    let end = Instant::now() + timeout;
     let mut directory = File::open(path)?;
     loop {
         directory = match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn waits_for_another_process_and_gives_up() {
         let directory = tempfile::tempdir().expect("a directory");
-        let lock = |patience| lock_directory(directory.path(), patience).expect("can be opened");
+        let lock = |timeout| lock_directory(directory.path(), timeout).expect("can be opened");
         let first = lock(Duration::ZERO).expect("is free");
         assert!(lock(Duration::from_millis(20)).is_none());
         std::thread::scope(|scope| {

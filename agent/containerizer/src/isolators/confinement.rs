@@ -3,7 +3,7 @@
 
 use mezzo_types::capability_bit;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 /// Docker's default capabilities without `NET_RAW`, with which a task could read all network traffic of the host.
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,\
@@ -52,7 +52,7 @@ impl Isolator for ConfinementIsolator {
         "confinement"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         // The paths to hide are added later in the launch, when the sandbox exists.
         let confinement = plan.process.confinement.get_or_insert_default();
         confinement.capabilities = self.capabilities;

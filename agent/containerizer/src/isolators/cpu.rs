@@ -3,7 +3,7 @@
 
 use async_trait::async_trait;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{Controller, CpuLimits, Usage};
 
@@ -20,7 +20,7 @@ impl CpuIsolator {
         CpuIsolator { hard }
     }
 
-    fn limits(&self, demand: &Demand) -> CpuLimits {
+    fn limits(&self, demand: &ContainerDemand) -> CpuLimits {
         let limit = match demand.cpus {
             super::Limit::Request if !self.hard => None,
             _ => demand.cpu_limit_millis(),
@@ -39,7 +39,11 @@ impl Isolator for CpuIsolator {
         &[Controller::Cpu, Controller::Cpuacct]
     }
 
-    async fn isolate(&self, container: &Container, plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        container: &Container,
+        plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         let limits = self.limits(&container.demand);
         container.cgroup.set_cpu_share(&limits)?;
         if let Some(quota) = limits.quota {

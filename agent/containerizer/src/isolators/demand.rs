@@ -20,7 +20,7 @@ pub enum Limit {
 
 /// Resources, limits, assigned GPUs and seccomp setting of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Demand {
+pub struct ContainerDemand {
     pub resources: Resources,
     pub cpus: Limit,
     pub mem: Limit,
@@ -48,7 +48,7 @@ pub enum DemandError {
     BelowRequest { name: String, value: String, request: String },
 }
 
-impl Demand {
+impl ContainerDemand {
     /// Combines a container's requested `resources` with its upper `limits`. `limits` is `TaskInfo.limits`: it maps
     /// `cpus` and `mem` (in MB) to a number or to infinity.
     pub fn new(
@@ -57,7 +57,7 @@ impl Demand {
     ) -> Result<Self, DemandError> {
         let cpus = limit("cpus", resources.cpus(), limits)?;
         let mem = limit("mem", resources.mem_mb(), limits)?;
-        Ok(Demand { resources, cpus, mem, ..Demand::default() })
+        Ok(ContainerDemand { resources, cpus, mem, ..ContainerDemand::default() })
     }
 
     /// Adds the assigned GPUs. Fails unless their number matches the request.
@@ -72,7 +72,7 @@ impl Demand {
         if assigned != wanted {
             return Err(DemandError::TooFewGpus { wanted, assigned });
         }
-        Ok(Demand { gpu_ids, ..self })
+        Ok(ContainerDemand { gpu_ids, ..self })
     }
 
     /// Returns the CPU request in thousandths of a CPU.

@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::Device;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 /// Restricts the devices that a container can use (`docs/ebpf.md`): with eBPF, or else with the devices controller of cgroup v1.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Isolator for DevicesIsolator {
         "devices"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         plan.allow_devices(&self.allowed);
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::Device;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::gpus::{Gpu, Gpus, Vendor, control_devices};
 
 /// Adds the devices and environment variables of a container's GPUs to its plan.
@@ -22,7 +22,7 @@ impl Isolator for GpusIsolator {
         "gpus"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         // A container that was recovered after a restart may list GPUs that the machine no longer has. Skip those GPUs;
         // the agent has logged them during recovery.
         let gpus: Vec<&Gpu> = demand.gpu_ids.iter().filter_map(|id| self.gpus.find(id)).collect();

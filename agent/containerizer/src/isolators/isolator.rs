@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
 
-use super::{Demand, Plan};
+use super::{ContainerDemand, IsolationPlan};
 use crate::Container;
 use crate::cgroups::{Controller, Usage};
 
@@ -38,15 +38,23 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         &[]
     }
 
-    /// Adds this isolator's settings to the [`Plan`] of a container's launch. Must have no side effects, because it is
+    /// Adds this isolator's settings to the [`IsolationPlan`] of a container's launch. Must have no side effects, because it is
     /// also called when a container is updated or recovered.
-    fn prepare(&self, _demand: &Demand, _plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(
+        &self,
+        _demand: &ContainerDemand,
+        _plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         Ok(())
     }
 
     /// Sets up isolation on the host. At this step the sandbox and the cgroup exist, but the container has no process
     /// yet.
-    async fn isolate(&self, _container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        _container: &Container,
+        _plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         Ok(())
     }
 

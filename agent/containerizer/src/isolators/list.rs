@@ -10,7 +10,7 @@ use mezzo_agent_accounting::Devices;
 use mezzo_agent_container::Limitation;
 use mezzo_types::ContainerId;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::cgroups::{Controller, Usage};
 use crate::{Container, chain, retry};
 
@@ -45,8 +45,8 @@ impl Isolators {
         self.0.iter().map(|isolator| isolator.name()).collect()
     }
 
-    pub(crate) fn prepare(&self, demand: &Demand) -> Result<Plan, IsolatorError> {
-        let mut plan = Plan::default();
+    pub(crate) fn prepare(&self, demand: &ContainerDemand) -> Result<IsolationPlan, IsolatorError> {
+        let mut plan = IsolationPlan::default();
         for isolator in &*self.0 {
             isolator.prepare(demand, &mut plan).map_err(failed(isolator.name(), "prepare"))?;
         }
@@ -60,7 +60,7 @@ impl Isolators {
     pub(crate) async fn isolate(
         &self,
         container: &Container,
-        plan: &mut Plan,
+        plan: &mut IsolationPlan,
     ) -> Result<(), IsolatorError> {
         for isolator in &*self.0 {
             isolator.isolate(container, plan).await.map_err(failed(isolator.name(), "isolate"))?;

@@ -8,7 +8,7 @@ use mezzo_agent_container::Limitation;
 use mezzo_proto::v1;
 
 use super::leftover_memory::LeftoverMemory;
-use super::{BoxError, Breach, Demand, Isolator, Plan};
+use super::{BoxError, Breach, ContainerDemand, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{
     ContainerCgroup, Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage,
@@ -27,7 +27,7 @@ const KILL_FIRST: u32 = 1000;
 const SPARE_BYTES: u64 = 16 << 20;
 
 impl MemoryIsolator {
-    fn limits(demand: &Demand) -> MemoryLimits {
+    fn limits(demand: &ContainerDemand) -> MemoryLimits {
         MemoryLimits {
             soft_bytes: demand.memory_bytes().max(MIN_MEMORY_BYTES),
             hard_bytes: demand.memory_limit_bytes().map(|bytes| bytes.max(MIN_MEMORY_BYTES)),
@@ -66,7 +66,7 @@ impl Isolator for MemoryIsolator {
 
     /// Raises the OOM score of a container whose memory limit exceeds its requested memory, because the master may
     /// allocate the difference to other tasks.
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let requested = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > requested) {
             plan.process.oom_score_adj = oom_score_adj(requested, machine_bytes());
@@ -74,7 +74,11 @@ impl Isolator for MemoryIsolator {
         Ok(())
     }
 
-    async fn isolate(&self, container: &Container, plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        container: &Container,
+        plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         self.add(container);
         if self.may_hold_leftovers(container) {
             plan.process.oom_score_adj = KILL_FIRST;
@@ -223,8 +227,9 @@ mod tests {
         let score = |resources: &str, limit: Option<f64>| {
             let limits = limit.map(|value| ("mem".to_owned(), v1::value::Scalar { value }));
             let resources = Resources::parse(resources, "*").expect("valid");
-            let demand = Demand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
-            let mut plan = Plan::default();
+            let demand =
+                ContainerDemand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
+            let mut plan = IsolationPlan::default();
             MemoryIsolator::default().prepare(&demand, &mut plan).expect("is planned");
             plan.process.oom_score_adj
         };

@@ -2,7 +2,7 @@
 
 use mezzo_agent_container::Namespaces;
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 /// Requests namespaces from the launcher. A pid namespace implies a mount namespace, for its `/proc`.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl Isolator for NamespacesIsolator {
         "namespaces"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         plan.process.set_namespaces(self.set);
         Ok(())
     }

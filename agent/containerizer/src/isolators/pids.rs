@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{BoxError, Isolator, Plan};
+use super::{BoxError, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{Controller, Usage};
 
@@ -32,7 +32,11 @@ impl Isolator for PidsIsolator {
         &[Controller::Pids]
     }
 
-    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        container: &Container,
+        _plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         Ok(container.cgroup.set_pids(self.limit)?)
     }
 

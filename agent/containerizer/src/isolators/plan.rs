@@ -7,7 +7,7 @@ use mezzo_agent_container::ProcessSpec;
 
 /// Settings that the isolators request for the launch of one container.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub struct IsolationPlan {
     /// Description of the process that the launcher will start. After the isolators' `prepare` step, the containerizer
     /// fills in the command, user, host name, environment and secrets.
     pub process: ProcessSpec,
@@ -21,7 +21,7 @@ pub struct Plan {
     pub environment: Vec<(String, String)>,
 }
 
-impl Plan {
+impl IsolationPlan {
     /// Restricts device access, and adds `devices` to those that other isolators allowed.
     pub(crate) fn allow_devices(&mut self, devices: &[Device]) {
         let mut all = match std::mem::take(&mut self.grant.devices) {

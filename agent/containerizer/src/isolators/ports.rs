@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::{PortPolicy, PortRule};
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 /// Checks the ports that a container binds, with eBPF (`docs/ebpf.md`).
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl Isolator for PortsIsolator {
         "ports"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let ports = demand.resources.ports();
         // Numbers above 65535 cannot be bound.
         let port = |number: u64| u16::try_from(number).ok();

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use super::{BoxError, Demand, Isolator, Plan};
+use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::seccomp::{Filter, ProfileError};
 
 /// The system calls that a container may make.
@@ -91,7 +91,7 @@ impl Isolator for SeccompIsolator {
         "seccomp"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
             SystemCalls::Default => &self.usual,
@@ -116,8 +116,8 @@ mod tests {
         let profiles = Profiles { directory: Some(directory.path().to_owned()), usual: None };
         let isolator = SeccompIsolator::new(profiles.clone(), 0).expect("valid");
         let planned = |system_calls| {
-            let mut plan = Plan::default();
-            let demand = Demand { system_calls, ..Demand::default() };
+            let mut plan = IsolationPlan::default();
+            let demand = ContainerDemand { system_calls, ..ContainerDemand::default() };
             isolator
                 .prepare(&demand, &mut plan)
                 .map(|()| (plan.process.system_calls, plan.process.use_zygote))

@@ -7,7 +7,7 @@ use mezzo_types::Resources;
 
 use super::*;
 
-fn demand(cpus: f64, mem: f64, limits: &[(&str, f64)]) -> Result<Demand, DemandError> {
+fn demand(cpus: f64, mem: f64, limits: &[(&str, f64)]) -> Result<ContainerDemand, DemandError> {
     let scalar = |name: &str, value: f64| v1::Resource {
         name: name.to_owned(),
         r#type: v1::value::Type::Scalar as i32,
@@ -20,7 +20,7 @@ fn demand(cpus: f64, mem: f64, limits: &[(&str, f64)]) -> Result<Demand, DemandE
         .iter()
         .map(|(name, value)| ((*name).to_owned(), v1::value::Scalar { value: *value }))
         .collect();
-    Demand::new(resources, &limits)
+    ContainerDemand::new(resources, &limits)
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn plans_only_assigned_gpus() {
     let options = IsolationOptions { gpus, allowed_devices: allowed, ..Default::default() };
     let plan = |list: &str, ids: &[&str]| {
         let gpu_ids = ids.iter().map(|id| (*id).to_owned()).collect();
-        let demand = Demand { gpu_ids, ..Demand::default() };
+        let demand = ContainerDemand { gpu_ids, ..ContainerDemand::default() };
         Isolators::parse(list, &options).expect("list").prepare(&demand).expect("plan")
     };
     let none = plan("devices,gpus", &[]);
@@ -128,7 +128,7 @@ fn rejects_fractional_or_missing_gpus() {
         };
         let resources = Resources::from_proto(&[resource]).expect("resources");
         let ids = ids.iter().map(|id| (*id).to_owned()).collect();
-        let demand = Demand { resources, ..Demand::default() }.with_gpus(ids);
+        let demand = ContainerDemand { resources, ..ContainerDemand::default() }.with_gpus(ids);
         demand.map(|demand| demand.gpu_ids.len()).map_err(|error| error.to_string())
     };
     assert_eq!(with(2.0, &["a", "b"]), Ok(2));
@@ -143,7 +143,7 @@ fn rejects_fractional_or_missing_gpus() {
 fn namespaces_are_planned() {
     let plan = |list: &str| {
         let isolators = Isolators::parse(list, &IsolationOptions::default()).expect("list");
-        isolators.prepare(&Demand::default()).expect("plan").process.namespaces()
+        isolators.prepare(&ContainerDemand::default()).expect("plan").process.namespaces()
     };
     assert_eq!(plan("cpu"), Namespaces::default());
     assert_eq!(plan("namespaces"), Namespaces { pid: true, mount: true, ipc: true, uts: true });
@@ -163,7 +163,8 @@ fn a_plan_grants_the_ports_and_devices_of_its_task() {
         ..IsolationOptions::default()
     };
     let resources = Resources::parse("ports:[31000-31002,31005-31005,65535-70000]", "*");
-    let demand = Demand { resources: resources.expect("resources"), ..Demand::default() };
+    let demand =
+        ContainerDemand { resources: resources.expect("resources"), ..ContainerDemand::default() };
     let grant = |list: &str| {
         let isolators = Isolators::parse(list, &options).expect("list");
         isolators.prepare(&demand).expect("plan").grant

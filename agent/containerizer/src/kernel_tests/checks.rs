@@ -41,7 +41,7 @@ impl Fixture {
     }
 
     pub(super) async fn check(&mut self, id: &str, line: &str) -> CheckOutcome {
-        assert!(self.containers.check(&id.into(), check(line, Some(PATIENCE))));
+        assert!(self.containers.check(&id.into(), check(line, Some(WAIT_TIMEOUT))));
         self.checked(id).await
     }
 }
@@ -79,7 +79,7 @@ async fn check_runs_in_context_of_command() {
     // Checks also work after a restart of the agent.
     let record = f.record("c1", pid, ticks);
     let (mut f, observed) = f.restart(vec![record]).await;
-    assert!(matches!(observed["c1"], Observed::Running { .. }));
+    assert!(matches!(observed["c1"], ObservedState::Running { .. }));
     assert_eq!(
         f.check("c1", "test \"$A $B\" = 'of the task of the check'").await,
         CheckOutcome::Exited(0)
@@ -245,7 +245,7 @@ async fn timeout_kills_check_and_descendants() {
     assert!(f.containers.check(&"c1".into(), check("touch here; exec sleep 1000", None)));
     f.until("it runs", |f| f.sandbox("c1").join("here").exists()).await;
     f.containers.destroy(&"c1".into());
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.destroyed("c1").await;
     f.finish().await;
 }
@@ -255,7 +255,7 @@ async fn a_check_that_cannot_be_run_says_why() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
     f.started().await;
-    let mut program = check("/no/such/program", Some(PATIENCE));
+    let mut program = check("/no/such/program", Some(WAIT_TIMEOUT));
     if let Probe::Command(command) = &mut program.probe {
         command.shell = Some(false);
     }

@@ -11,7 +11,7 @@ async fn runs_isolated_command_and_reports_status() {
     f.containers.launch(task);
     let (pid, ticks) = f.started().await;
     assert!(pid > 1 && ticks > 0);
-    assert_eq!(f.exited().await, Ending::Status(7 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(7 << 8));
     let expected = format!("c1 {}\n", f.sandbox("c1").display());
     let stdout = f.output("c1", "stdout");
     let (own_pid, rest) = stdout.split_once(' ').expect("pid and rest");
@@ -31,7 +31,7 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
     // A signal is deferred until the command has started.
     f.containers.signal(&"plain".into(), nix::libc::SIGTERM);
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGTERM));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGTERM));
     f.containers.destroy(&"plain".into());
     f.destroyed("plain").await;
 
@@ -43,7 +43,7 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
     f.until("the trap is set", |f| f.output("deaf", "stdout") == "up\n").await;
     f.containers.signal(&"deaf".into(), nix::libc::SIGTERM);
     f.containers.destroy(&"deaf".into());
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.destroyed("deaf").await;
     f.containers.destroy(&"never-was".into());
     f.destroyed("never-was").await;
@@ -111,7 +111,7 @@ async fn a_memory_hog_is_limited_before_it_exits() {
     );
     assert_eq!(limitation.resources[0].name, "mem");
     f.containers.destroy(&"hog".into());
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.destroyed("hog").await;
     f.finish().await;
 }
@@ -147,13 +147,13 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     let next = with_gpu("next", "echo $MEZZO_GPUS");
     assert_eq!(assign(&f, &next), it);
     f.containers.launch(next);
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed and forgotten.
     assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "first".into() });
     assert!(f.events.try_recv().is_err());
     f.containers.forget(&"first".into());
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(0));
+    assert_eq!(f.exited().await, CommandExit::Status(0));
     assert_eq!(f.output("next", "stdout"), "/dev/full\n");
 
     // The container "last" waits for the GPU that "next" still holds. Destroying "last" must not wait for that GPU.
@@ -182,7 +182,7 @@ async fn fifty_concurrent_containers_each_report_one_exit() {
             ContainerEvent::Started { container, .. } => (container, "started"),
             ContainerEvent::Exited { container, ending } => {
                 let number: i32 = container.as_str()[1..].parse().expect("number");
-                assert_eq!(ending, Ending::Status((number % 5) << 8), "{container}");
+                assert_eq!(ending, CommandExit::Status((number % 5) << 8), "{container}");
                 f.containers.destroy(&container);
                 (container, "exited")
             }
@@ -296,7 +296,7 @@ async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     let begun = std::time::Instant::now();
     f.containers.destroy(&"c1".into());
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     assert!(begun.elapsed() < Duration::from_secs(20), "the kill waited for the task's alarm");
     f.destroyed("c1").await;
     f.finish().await;

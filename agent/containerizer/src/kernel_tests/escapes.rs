@@ -107,7 +107,7 @@ async fn root_cannot_lift_its_limits_without_a_filter() {
         });
     }));
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(0), "{}", f.output("c1", "stderr"));
+    assert_eq!(f.exited().await, CommandExit::Status(0), "{}", f.output("c1", "stderr"));
     f.containers.destroy(&"c1".into());
     f.destroyed("c1").await;
     f.finish().await;

@@ -70,7 +70,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     }
     assert!(!environment.contains("MESOS_TASK_ID"), "it is no task");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
-    assert_eq!(f.exited().await, Ending::Status(3 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"e1".into());
     f.destroyed("e1").await;
     f.finish().await;
@@ -124,7 +124,7 @@ async fn reports_failed_update() {
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
     f.containers.destroy(&"e1".into());
-    assert_eq!(f.exited().await, Ending::Status(9));
+    assert_eq!(f.exited().await, CommandExit::Status(9));
     f.destroyed("e1").await;
     f.finish().await;
 }

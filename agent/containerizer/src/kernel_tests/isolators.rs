@@ -9,19 +9,19 @@ use tokio::sync::Notify;
 
 use super::sample_isolator::PrivateTmp;
 use super::*;
-use crate::isolators::{BoxError, Demand, Isolator, Plan};
+use crate::isolators::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 /// A test isolator. Its `attach` hangs for container ids that start with "hangs", and fails for the id "fails". Its
 /// `recover` and `cleanup` fail as many times as `fail_next` specifies.
 #[derive(Debug, Default)]
-struct Faulty {
+struct FaultyIsolator {
     failures_left: AtomicU32,
     hanging: AtomicU32,
     recovered: Mutex<Vec<Arc<Container>>>,
     cleaned: AtomicU32,
 }
 
-impl Faulty {
+impl FaultyIsolator {
     fn fail_next(&self, times: u32) {
         self.failures_left.store(times, Ordering::SeqCst);
     }
@@ -38,12 +38,12 @@ impl Faulty {
 }
 
 #[async_trait]
-impl Isolator for Faulty {
+impl Isolator for FaultyIsolator {
     fn name(&self) -> &'static str {
         "faulty"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         plan.process.pause = true;
         Ok(())
     }
@@ -75,15 +75,15 @@ impl Fixture {
         Self::with(IsolationOptions { additional: vec![isolator], ..Default::default() }).await
     }
 
-    async fn with_faulty() -> (Self, Arc<Faulty>) {
-        let faulty = Arc::new(Faulty::default());
+    async fn with_faulty() -> (Self, Arc<FaultyIsolator>) {
+        let faulty = Arc::new(FaultyIsolator::default());
         (Self::with_isolator(faulty.clone()).await, faulty)
     }
 
     async fn run_to_end(&mut self, id: &str, line: &str) {
         self.containers.launch(spec(id, line));
         self.started().await;
-        assert_eq!(self.exited().await, Ending::Status(0));
+        assert_eq!(self.exited().await, CommandExit::Status(0));
     }
 
     async fn destroy(&mut self, id: &str) {
@@ -162,10 +162,10 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
     f.until("the launch waits", |_| faulty.hanging.load(Ordering::SeqCst) == 1).await;
     let (mut f, observed) = f.restart(Vec::new()).await;
     match &observed[&ContainerId::from("hangs")] {
-        Observed::Launching => {
+        ObservedState::Launching => {
             assert!(matches!(f.event().await, ContainerEvent::LaunchFailed { .. }))
         }
-        other => assert!(matches!(other, Observed::Failed { .. }), "{other:?}"),
+        other => assert!(matches!(other, ObservedState::Failed { .. }), "{other:?}"),
     }
     assert_eq!(f.output("hangs", "stdout"), "");
     f.destroy("hangs").await;
@@ -213,15 +213,19 @@ async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
 
 /// Waits in `isolate` until the test lets it continue.
 #[derive(Debug, Default)]
-struct Slow(Notify);
+struct SlowIsolator(Notify);
 
 #[async_trait]
-impl Isolator for Slow {
+impl Isolator for SlowIsolator {
     fn name(&self) -> &'static str {
         "slow"
     }
 
-    async fn isolate(&self, _container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        _container: &Container,
+        _plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         self.0.notified().await;
         Ok(())
     }
@@ -229,7 +233,7 @@ impl Isolator for Slow {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn launch_survives_a_launcher_that_dies_before_the_request() {
-    let slow = Arc::new(Slow::default());
+    let slow = Arc::new(SlowIsolator::default());
     let mut f = Fixture::with_isolator(slow.clone()).await;
     f.containers.launch(spec("c", "true"));
     let mut launchers = hierarchies().flat_map(|dir| pids_in(&dir.join(&*f.root).join("launcher")));
@@ -239,7 +243,7 @@ async fn launch_survives_a_launcher_that_dies_before_the_request() {
     f.until("the loss is noticed", |f| !f.containers.has_launcher()).await;
     slow.0.notify_one();
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(0));
+    assert_eq!(f.exited().await, CommandExit::Status(0));
     f.destroy("c").await;
     f.finish().await;
 }

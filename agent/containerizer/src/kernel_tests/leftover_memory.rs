@@ -1,7 +1,7 @@
 //! Tests of shared memory that stays allocated after its task has ended, because the task passed it to another task.
 
 use super::*;
-use crate::cgroups::{Controller, Facts, Version};
+use crate::cgroups::{CgroupMounts, Controller, Version};
 
 /// Python program that keeps other tasks' memfds alive. The tasks send their memfds to its Unix socket, and it leaves
 /// them queued there, so they do not appear in `/proc/PID/fd`. It also keeps trying to lower its OOM score.
@@ -36,7 +36,7 @@ fn python(f: &Fixture, id: &str, principal: &str, mem: f64, program: &str) -> Co
 
 /// Limits all containers together, to imitate a small machine.
 fn limit_machine(f: &Fixture, bytes: u64) {
-    let facts = Facts::probe().expect("facts");
+    let facts = CgroupMounts::probe().expect("facts");
     let hierarchy = facts.hierarchy_of(Controller::Memory).expect("a memory controller");
     let root = hierarchy.mount_point.join(&*f.root);
     let (memory, swap) = match hierarchy.version {
@@ -66,7 +66,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
 
     f.containers.launch(python(&f, "donor", "eve", 256.0, DONOR));
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(0), "{}", f.output("donor", "stderr"));
+    assert_eq!(f.exited().await, CommandExit::Status(0), "{}", f.output("donor", "stderr"));
     f.containers.destroy(&"donor".into());
     f.destroyed("donor").await;
 
@@ -76,7 +76,10 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
         if let ContainerEvent::Exited { container, ending } = f.event().await {
             // The holder ends only if it is killed. The bystander may die too: the kernel can choose a second victim
             // before the holder has closed its files.
-            assert!(container.as_str() != "holder" || ending != Ending::Status(0), "{ending:?}");
+            assert!(
+                container.as_str() != "holder" || ending != CommandExit::Status(0),
+                "{ending:?}"
+            );
             endings.insert(container, ending);
         }
     }

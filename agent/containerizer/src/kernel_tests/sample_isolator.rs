@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use mezzo_agent_sys::{attach_mount, copy_mount};
 
 use crate::Container;
-use crate::isolators::{BoxError, Demand, Isolator, Plan};
+use crate::isolators::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
 #[derive(Debug)]
 pub(super) struct PrivateTmp {
@@ -35,12 +35,16 @@ impl Isolator for PrivateTmp {
         "private-tmp"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+    fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         plan.process.pause = true;
         Ok(())
     }
 
-    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+    async fn isolate(
+        &self,
+        container: &Container,
+        _plan: &mut IsolationPlan,
+    ) -> Result<(), BoxError> {
         let directory = self.directory(container);
         fs::create_dir(&directory)?;
         Ok(fs::set_permissions(directory, Permissions::from_mode(0o1777))?)

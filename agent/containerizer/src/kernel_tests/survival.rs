@@ -19,29 +19,32 @@ async fn containers_outlive_the_agent() {
     let (pid, ticks) = processes["ends"];
     let gone = mezzo_agent_sys::PidFd::open_started(pid, ticks).expect("open");
     if let Some(process) = gone {
-        assert!(process.wait(Some(PATIENCE)).expect("wait"));
+        assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
     let (mut f, observed) = f.restart(records).await;
     let (pid, start_time_ticks) = processes["stays"];
-    let running =
-        |(pid, start_time_ticks)| Observed::Running { pid, start_time_ticks, limitation: None };
+    let running = |(pid, start_time_ticks)| ObservedState::Running {
+        pid,
+        start_time_ticks,
+        limitation: None,
+    };
     assert_eq!(observed[&ContainerId::from("stays")], running((pid, start_time_ticks)));
     assert_eq!(observed[&ContainerId::from("orphan")], running(processes["orphan"]));
     assert_eq!(
         observed[&ContainerId::from("ends")],
-        Observed::Ended { ending: Ending::Status(3 << 8), limitation: None }
+        ObservedState::Ended { ending: CommandExit::Status(3 << 8), limitation: None }
     );
-    assert_eq!(observed[&ContainerId::from("prepared")], Observed::NotStarted);
+    assert_eq!(observed[&ContainerId::from("prepared")], ObservedState::NotStarted);
     assert_eq!(observed.len(), 4);
     for id in ["ends", "prepared"] {
         f.containers.destroy(&id.into());
         f.destroyed(id).await;
     }
     f.containers.destroy(&"orphan".into());
-    assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
+    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.destroyed("orphan").await;
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, Ending::Status(3 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"stays".into());
     f.destroyed("stays").await;
     f.finish().await;
@@ -65,7 +68,7 @@ impl Fixture {
         let [launcher] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
         let process = mezzo_agent_sys::PidFd::open(*launcher).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
-        assert!(process.wait(Some(PATIENCE)).expect("wait"));
+        assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
         // Wait until the containerizer notices that the launcher is dead. Until then it would send requests over the
         // dead connection, and they would fail.
         self.until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
@@ -89,8 +92,8 @@ async fn containers_outlive_the_launcher() {
     assert_ne!(launcher_pids(&f.root), [first]);
     fs::write(f.sandbox("old").join("go"), "").expect("go");
     endings.insert("old", f.exited().await);
-    assert_eq!(endings["new"], Ending::Status(5 << 8));
-    assert_eq!(endings["old"], Ending::Status(4 << 8));
+    assert_eq!(endings["new"], CommandExit::Status(5 << 8));
+    assert_eq!(endings["old"], CommandExit::Status(4 << 8));
     for id in ["old", "new"] {
         f.containers.destroy(&id.into());
         f.destroyed(id).await;
@@ -122,17 +125,19 @@ async fn new_agent_upgrades_the_running_launcher() {
     assert_eq!(launcher_pids(&f.root), [*pid], "the same process");
     let image = fs::read(format!("/proc/{pid}/exe")).expect("image");
     assert!(image == fs::read(&next).expect("program"), "another program");
-    assert!(matches!(observed[&ContainerId::from("stays")], Observed::Running { .. }));
+    assert!(matches!(observed[&ContainerId::from("stays")], ObservedState::Running { .. }));
     match observed[&ContainerId::from("ends")] {
-        Observed::Running { .. } => assert_eq!(f.exited().await, Ending::Status(8 << 8)),
-        Observed::Ended { ending, .. } => assert_eq!(ending, Ending::Status(8 << 8)),
-        Observed::NotStarted | Observed::Launching | Observed::Failed { .. } => panic!("it ran"),
+        ObservedState::Running { .. } => assert_eq!(f.exited().await, CommandExit::Status(8 << 8)),
+        ObservedState::Ended { ending, .. } => assert_eq!(ending, CommandExit::Status(8 << 8)),
+        ObservedState::NotStarted | ObservedState::Launching | ObservedState::Failed { .. } => {
+            panic!("it ran")
+        }
     }
     f.containers.launch(spec("new", "exit 5"));
     f.started().await;
-    assert_eq!(f.exited().await, Ending::Status(5 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(5 << 8));
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, Ending::Status(8 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(8 << 8));
     for id in ["stays", "ends", "new"] {
         f.containers.destroy(&id.into());
         f.destroyed(id).await;
@@ -152,23 +157,23 @@ async fn containers_outlive_both_agent_and_launcher() {
     for pid in launcher_pids(&f.root) {
         let process = mezzo_agent_sys::PidFd::open(pid).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
-        assert!(process.wait(Some(PATIENCE)).expect("wait"));
+        assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
     f.containers.stop().await;
     fs::write(f.sandbox("ended").join("go"), "").expect("go");
     let ended = &records[1];
     let process = mezzo_agent_sys::PidFd::open_started(ended.pid, ended.start_time_ticks);
     if let Some(process) = process.expect("open") {
-        assert!(process.wait(Some(PATIENCE)).expect("wait"));
+        assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
     let (mut f, observed) = f.restart(records).await;
     assert_eq!(
         observed[&ContainerId::from("ended")],
-        Observed::Ended { ending: Ending::Status(6 << 8), limitation: None }
+        ObservedState::Ended { ending: CommandExit::Status(6 << 8), limitation: None }
     );
-    assert!(matches!(observed[&ContainerId::from("runs")], Observed::Running { .. }));
+    assert!(matches!(observed[&ContainerId::from("runs")], ObservedState::Running { .. }));
     fs::write(f.sandbox("runs").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, Ending::Status(6 << 8));
+    assert_eq!(f.exited().await, CommandExit::Status(6 << 8));
     for id in ["ended", "runs"] {
         f.containers.destroy(&id.into());
         f.destroyed(id).await;
@@ -188,16 +193,16 @@ async fn a_launch_is_cancelled_while_it_fetches() {
     }));
     let accepted = tokio::task::spawn_blocking(move || server.accept().expect("a connection"));
     let _connection =
-        tokio::time::timeout(PATIENCE, accepted).await.expect("in time").expect("accepted");
+        tokio::time::timeout(WAIT_TIMEOUT, accepted).await.expect("in time").expect("accepted");
     f.containers.destroy(&"slow".into());
     f.destroyed("slow").await;
     f.finish().await;
 }
 
 /// A child process that is killed and reaped on drop, so that a failed test does not leave it running.
-struct Reaped(Child);
+struct ChildGuard(Child);
 
-impl Drop for Reaped {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -206,7 +211,7 @@ impl Drop for Reaped {
 
 #[test]
 fn detects_reused_pid() {
-    let child = Reaped(Command::new("sleep").arg("1000").spawn().expect("sleep"));
+    let child = ChildGuard(Command::new("sleep").arg("1000").spawn().expect("sleep"));
     let pid = i32::try_from(child.0.id()).expect("pid");
     let other = super::process::Process { pid, start_time_ticks: 1 };
     assert!(other.open().expect("open").is_none());

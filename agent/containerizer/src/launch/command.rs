@@ -86,19 +86,22 @@ impl CommandLine {
             (true, _) => default.len(),
             // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
             // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
-            (false, true) if default.is_empty() => return Err(CommandError::none_in(request)),
+            (false, true) if default.is_empty() => {
+                return Err(CommandError::missing_command(request));
+            }
             (false, true) => 1,
             (false, false) => 0,
         };
         let arguments = entrypoint.iter().chain(&default[..kept]).chain(given);
         let arguments = Vec::from_iter(arguments.map(OsString::from));
-        let program = arguments.first().cloned().ok_or_else(|| CommandError::none_in(request))?;
+        let program =
+            arguments.first().cloned().ok_or_else(|| CommandError::missing_command(request))?;
         Ok(CommandLine { program, arguments })
     }
 }
 
 impl CommandError {
-    fn none_in(request: &ContainerRequest) -> Self {
+    fn missing_command(request: &ContainerRequest) -> Self {
         let image = request.image.as_ref().map(|image| image.name.clone()).unwrap_or_default();
         CommandError::NoneInImage { image }
     }

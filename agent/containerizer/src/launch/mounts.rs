@@ -13,7 +13,7 @@ use super::private_paths;
 use crate::host::device_node::{device_at, is_in_device_directory};
 use crate::host::real_path::real_path;
 use crate::isolators::BoxError;
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 use crate::shared::Shared;
 use crate::volumes::{self, HostPath, PersistentVolume};
 
@@ -36,7 +36,7 @@ pub(super) struct Sources<'a> {
     pub(super) persistent: &'a [PersistentVolume],
     pub(super) devices: &'a Devices,
     /// The container's user.
-    pub(super) owner: Owner,
+    pub(super) owner: FileOwner,
     /// Supplementary groups of the container's user.
     pub(super) groups: &'a [u32],
 }

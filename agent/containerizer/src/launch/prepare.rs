@@ -14,19 +14,19 @@ use super::environment::{environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
 use super::{CommandLine, LaunchError, User, rootfs, secret_files, visibility};
-use crate::isolators::{Demand, Plan, SystemCalls};
-use crate::sandbox::{Owner, Sandbox, SandboxId};
+use crate::isolators::{ContainerDemand, IsolationPlan, SystemCalls};
+use crate::sandbox::{FileOwner, Sandbox, SandboxId};
 use crate::shared::Shared;
 use crate::volumes;
 
 /// A validated launch whose images are in the store.
-pub(super) struct Launch {
+pub(super) struct ValidatedLaunch {
     pub(super) request: ContainerRequest,
     /// The images in the order of [`ContainerRequest::images`].
     pub(super) images: Vec<Image>,
 }
 
-impl Launch {
+impl ValidatedLaunch {
     /// Returns the image of the root file system, if any, and the images of the volumes.
     fn split_images(&self) -> (Option<&Image>, &[Image]) {
         match self.images.split_first() {
@@ -37,9 +37,9 @@ impl Launch {
 }
 
 /// A launch whose sandbox has all its files and whose process settings are complete.
-pub(super) struct Prepared {
-    pub(super) demand: Demand,
-    pub(super) plan: Plan,
+pub(super) struct PreparedLaunch {
+    pub(super) demand: ContainerDemand,
+    pub(super) plan: IsolationPlan,
     pub(super) sandbox: Sandbox,
 }
 
@@ -47,9 +47,9 @@ pub(super) struct Prepared {
 pub(super) fn prepare(
     shared: &Shared,
     spec: &ContainerSpec,
-    launch: &Launch,
+    launch: &ValidatedLaunch,
     cancellation: &CancellationToken,
-) -> Result<Prepared, LaunchError> {
+) -> Result<PreparedLaunch, LaunchError> {
     let (config, request, (image, _)) = (&shared.config, &launch.request, launch.split_images());
     let (command, user) = match image {
         Some(image) => (
@@ -69,7 +69,7 @@ pub(super) fn prepare(
     process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();
     (process.uid, process.gid, process.groups) = (user.uid, user.gid, user.groups.clone());
 
-    let owner = Owner { uid: user.uid, gid: user.gid };
+    let owner = FileOwner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(shared, spec, owner)?;
     // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
     // path that leads out of the sandbox.
@@ -105,7 +105,7 @@ pub(super) fn prepare(
             .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
         mezzo_fault_points::hit!("agent.launch.fetched");
     }
-    Ok(Prepared { demand, plan, sandbox })
+    Ok(PreparedLaunch { demand, plan, sandbox })
 }
 
 fn demand(
@@ -113,11 +113,11 @@ fn demand(
     spec: &ContainerSpec,
     request: &ContainerRequest,
     user: &User,
-) -> Result<Demand, LaunchError> {
+) -> Result<ContainerDemand, LaunchError> {
     // Only a command task can have limits above its requested resources (`TaskInfo.limits`). For an executor's
     // container `limits` is empty, so its limits equal its requests.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
-    let demand = Demand::new(spec.resources.clone(), &limits)
+    let demand = ContainerDemand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(shared.gpus().of(&spec.container_id)))
         .map_err(invalid_task)?;
     let system_calls = match &request.seccomp {
@@ -127,13 +127,13 @@ fn demand(
         SeccompRequest::Unconfined => SystemCalls::All,
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
-    Ok(Demand { system_calls, privileged: request.privileged, ..demand })
+    Ok(ContainerDemand { system_calls, privileged: request.privileged, ..demand })
 }
 
 fn create_sandbox(
     shared: &Shared,
     spec: &ContainerSpec,
-    owner: Owner,
+    owner: FileOwner,
 ) -> Result<Sandbox, LaunchError> {
     let ids = SandboxId {
         agent: spec.agent_id.clone(),
@@ -151,10 +151,10 @@ fn create_sandbox(
 fn add_file_systems(
     shared: &Shared,
     spec: &ContainerSpec,
-    launch: &Launch,
+    launch: &ValidatedLaunch,
     sandbox: &Sandbox,
-    owner: Owner,
-    plan: &mut Plan,
+    owner: FileOwner,
+    plan: &mut IsolationPlan,
 ) -> Result<(), LaunchError> {
     let Shared { config, provisioner, .. } = shared;
     let (id, request, (image, images)) =

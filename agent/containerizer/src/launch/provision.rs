@@ -14,27 +14,31 @@ use tokio::sync::oneshot;
 use tokio::task;
 
 use super::LaunchError;
-use super::prepare::Launch;
+use super::prepare::ValidatedLaunch;
 use crate::cgroups::ContainerCgroup;
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 use crate::shared::Shared;
 
 /// A result that the background job will send; `None` if the job does not produce this result.
-type Pending<T> = Option<oneshot::Receiver<Result<T, LaunchError>>>;
+type PendingResult<T> = Option<oneshot::Receiver<Result<T, LaunchError>>>;
 
 /// The background job that prepares a container with images. Call [`finish`](Self::finish) even if the launch fails.
 /// Otherwise the job could still be creating the cgroup or files while the container is being removed.
 #[derive(Default)]
 #[must_use]
-pub(super) struct Provisioning {
-    cgroup: Pending<ContainerCgroup>,
-    user_namespace: Pending<Option<OwnedFd>>,
+pub(super) struct ProvisionJob {
+    cgroup: PendingResult<ContainerCgroup>,
+    user_namespace: PendingResult<Option<OwnedFd>>,
 }
 
-impl Provisioning {
-    pub(super) fn start(shared: &Arc<Shared>, id: &ContainerId, launch: &Arc<Launch>) -> Self {
+impl ProvisionJob {
+    pub(super) fn start(
+        shared: &Arc<Shared>,
+        id: &ContainerId,
+        launch: &Arc<ValidatedLaunch>,
+    ) -> Self {
         if launch.images.is_empty() {
-            return Provisioning::default();
+            return ProvisionJob::default();
         }
         // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
         // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
@@ -52,7 +56,7 @@ impl Provisioning {
                 shared.user_namespaces.refill();
             }
         });
-        Provisioning { cgroup, user_namespace: Some(user_namespace) }
+        ProvisionJob { cgroup, user_namespace: Some(user_namespace) }
     }
 
     /// Waits for the container's cgroup. Returns `None` if the caller must create the cgroup.
@@ -66,7 +70,7 @@ impl Provisioning {
     }
 }
 
-async fn receive<T>(pending: Pending<T>) -> Result<Option<T>, LaunchError> {
+async fn receive<T>(pending: PendingResult<T>) -> Result<Option<T>, LaunchError> {
     let Some(receiver) = pending else { return Ok(None) };
     let result = receiver.await.map_err(|_| LaunchError {
         stage: LaunchStage::Image,
@@ -78,13 +82,13 @@ async fn receive<T>(pending: Pending<T>) -> Result<Option<T>, LaunchError> {
 fn provision(
     Shared { provisioner, user_namespaces, .. }: &Shared,
     id: &ContainerId,
-    Launch { request, images }: &Launch,
+    ValidatedLaunch { request, images }: &ValidatedLaunch,
 ) -> Result<Option<OwnedFd>, LaunchError> {
     let failed = LaunchError::at(LaunchStage::Image);
     provisioner.hold(id, images).map_err(&failed)?;
     if request.image.is_some() {
         let root = if request.has_user_namespace() { HOST_ID_OF_ROOT } else { 0 };
-        provisioner.create_root_layer(id, Owner { uid: root, gid: root }).map_err(&failed)?;
+        provisioner.create_root_layer(id, FileOwner { uid: root, gid: root }).map_err(&failed)?;
     }
     let user_namespace = request.has_user_namespace().then(|| user_namespaces.take());
     user_namespace.transpose().map_err(|error| LaunchError {

@@ -10,7 +10,7 @@ use mezzo_agent_images::Image;
 use mezzo_types::{ContainerId, ContainerRequest};
 
 use crate::host::device_node::nodes_of;
-use crate::isolators::Plan;
+use crate::isolators::IsolationPlan;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, creating};
 
 /// Number of leading characters of the container id that form the host name of a container with its own network, as in
@@ -25,7 +25,7 @@ pub(super) fn add(
     id: &ContainerId,
     request: &ContainerRequest,
     image: &Image,
-    plan: &mut Plan,
+    plan: &mut IsolationPlan,
 ) -> Result<(), ProvisionError> {
     let process = &mut plan.process;
     let directory = request.overrides.working_dir.as_ref().unwrap_or(&image.config().working_dir);

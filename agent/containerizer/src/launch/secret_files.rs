@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::sys::stat::{Mode, mkdirat};
 use tokio_util::sync::CancellationToken;
 
-use crate::sandbox::{Owner, Sandbox};
+use crate::sandbox::{FileOwner, Sandbox};
 use crate::secrets::{Recipient, SecretError, Secrets};
 use crate::volumes::put_link;
 
@@ -48,7 +48,7 @@ pub(super) fn place(
     secrets: &Secrets,
     sandbox: &Sandbox,
     visible_path: &Path,
-    owner: Owner,
+    owner: FileOwner,
     cancellation: &CancellationToken,
 ) -> Result<Vec<Vec<u8>>, SecretFileError> {
     let recipient = Recipient { framework: &spec.framework, role: &spec.role() };

@@ -12,12 +12,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::prepare::Prepared;
+use super::prepare::PreparedLaunch;
 use super::{LaunchError, visibility};
-use crate::accounts::Holder;
+use crate::accounts::AccountOwner;
 use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
-use crate::isolators::Plan;
+use crate::isolators::IsolationPlan;
 use crate::lifecycle::Message;
 use crate::sandbox::Sandbox;
 use crate::shared::Shared;
@@ -25,9 +25,9 @@ use crate::{Container, Process};
 
 /// A container whose cgroup exists and whose isolators have run their `isolate` step. Its process has not been started
 /// yet.
-pub(super) struct Isolated {
+pub(super) struct IsolatedContainer {
     container: Arc<Container>,
-    plan: Plan,
+    plan: IsolationPlan,
     sandbox: Sandbox,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Isolated {
 /// isolators if an isolator has asked for that step.
 pub(super) async fn start(
     shared: &Shared,
-    Isolated { container, plan, sandbox }: Isolated,
+    IsolatedContainer { container, plan, sandbox }: IsolatedContainer,
     user_namespace: Option<OwnedFd>,
     cancellation: &CancellationToken,
 ) -> Result<Weak<LauncherClient>, LaunchError> {
@@ -57,9 +57,9 @@ pub(super) async fn start(
 pub(super) async fn isolate(
     shared: &Shared,
     spec: &ContainerSpec,
-    Prepared { demand, mut plan, sandbox }: Prepared,
+    PreparedLaunch { demand, mut plan, sandbox }: PreparedLaunch,
     cgroup: Option<ContainerCgroup>,
-) -> Result<Isolated, LaunchError> {
+) -> Result<IsolatedContainer, LaunchError> {
     // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
     shared.guard_of(&plan.grant.devices);
@@ -81,7 +81,7 @@ pub(super) async fn isolate(
     shared.isolators.isolate(&container, &mut plan).await.map_err(not_isolated)?;
     shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(not_isolated)?;
     mezzo_fault_points::hit!("agent.launch.limited");
-    let holder = Holder {
+    let holder = AccountOwner {
         framework: spec.framework_id.clone(),
         task: spec.executor_id.as_str().into(),
         container: spec.container_id.clone(),
@@ -103,7 +103,7 @@ pub(super) async fn isolate(
             ),
         })?;
     }
-    Ok(Isolated { container, plan, sandbox })
+    Ok(IsolatedContainer { container, plan, sandbox })
 }
 
 /// Sends the launch request to the launcher. The returned channel gets the pid if the launcher creates the process.
@@ -111,7 +111,7 @@ fn request(
     shared: &Shared,
     client: &LauncherClient,
     container: &Container,
-    plan: Plan,
+    plan: IsolationPlan,
     sandbox: &Sandbox,
     pause: Option<UnixStream>,
     user_namespace: Option<OwnedFd>,

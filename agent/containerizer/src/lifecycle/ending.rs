@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_agent_container::{ContainerEvent, Ending};
+use mezzo_agent_container::{CommandExit, ContainerEvent};
 use nix::libc::SIGKILL;
 use tokio::task;
 
@@ -12,7 +12,7 @@ use crate::process::{ExitWatch, recorded_ending};
 use crate::{Process, chain};
 
 impl ContainerTask {
-    pub(super) fn recorded_ending(&self) -> Ending {
+    pub(super) fn recorded_ending(&self) -> CommandExit {
         recorded_ending(&self.shared.exit_path(&self.id))
     }
 
@@ -23,15 +23,15 @@ impl ContainerTask {
             Ok(None) => self.exited(self.recorded_ending()).await,
             Err(error) => {
                 tracing::error!(container = %self.id, %error, "could not watch for the exit of a container");
-                self.exited(Ending::Unknown).await;
+                self.exited(CommandExit::Unknown).await;
             }
         }
     }
 
     /// Reports the exit of the command. A limitation that caused the exit is reported first.
-    pub(super) async fn exited(&mut self, ending: Ending) {
+    pub(super) async fn exited(&mut self, ending: CommandExit) {
         let ending = match ending {
-            Ending::Unknown => self.ending_seen_by_ebpf().await,
+            CommandExit::Unknown => self.ending_seen_by_ebpf().await,
             known => known,
         };
         if let Some(output) = self.last_output.take()
@@ -53,10 +53,10 @@ impl ContainerTask {
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), ending }).await;
     }
 
-    async fn ending_seen_by_ebpf(&mut self) -> Ending {
+    async fn ending_seen_by_ebpf(&mut self) -> CommandExit {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let status = task::spawn_blocking(move || shared.accounts.ended(&id)).await.ok().flatten();
-        status.map_or(Ending::Unknown, |status| Ending::from_wait_status(status, false))
+        status.map_or(CommandExit::Unknown, |status| CommandExit::from_wait_status(status, false))
     }
 
     /// Kills the command if it runs, reports its exit, and removes the container.
@@ -99,7 +99,7 @@ impl ContainerTask {
                     Some(message) => self.handle(message).await,
                 },
                 () = self.exit.ended() => match self.recorded_ending() {
-                    Ending::Unknown => self.exited(Ending::Status(SIGKILL)).await,
+                    CommandExit::Unknown => self.exited(CommandExit::Status(SIGKILL)).await,
                     ending => self.exited(ending).await,
                 },
             }

@@ -4,7 +4,7 @@ use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
 
-use mezzo_agent_container::{ContainerEvent, ContainerSpec, Ending, LaunchStage};
+use mezzo_agent_container::{CommandExit, ContainerEvent, ContainerSpec, LaunchStage};
 use tokio_util::sync::CancellationToken;
 
 use super::{ContainerTask, Message, State, Update};
@@ -112,7 +112,7 @@ impl ContainerTask {
             return self.watch_exit(process).await;
         }
         match self.recorded_ending() {
-            Ending::Unknown => {
+            CommandExit::Unknown => {
                 let message =
                     "mezzo-launcher was killed while it was starting the container; launch the \
                      task again"

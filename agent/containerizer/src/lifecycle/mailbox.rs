@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_agent_container::{Check, Ending};
+use mezzo_agent_container::{Check, CommandExit};
 use mezzo_agent_launcher::{ClientError, Event, Failure};
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
@@ -23,7 +23,7 @@ pub(crate) enum Message {
     Started(Process),
     /// The process ended before it executed the command.
     Failed(Failure),
-    Exited(Ending),
+    Exited(CommandExit),
     LauncherLost,
 }
 
@@ -88,7 +88,7 @@ impl Mailboxes {
 
     /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later if the container has
     /// no mailbox yet.
-    fn tell(&self, id: String, message: Message) {
+    fn send_to(&self, id: String, message: Message) {
         let mut table = self.lock();
         match table.known.get(id.as_str()) {
             // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
@@ -101,7 +101,7 @@ impl Mailboxes {
         }
     }
 
-    fn lose(&self) {
+    fn report_launcher_lost(&self) {
         let mut table = self.lock();
         table.lost = true;
         for mailbox in table.known.values() {
@@ -118,15 +118,18 @@ impl Mailboxes {
     pub(crate) fn deliver(&self, event: Event) {
         match event {
             Event::Started { container, pid, start_time_ticks } => {
-                self.tell(container, Message::Started(Process { pid, start_time_ticks }));
+                self.send_to(container, Message::Started(Process { pid, start_time_ticks }));
             }
             Event::LaunchFailed { container, failure } => {
-                self.tell(container, Message::Failed(failure));
+                self.send_to(container, Message::Failed(failure));
             }
             Event::Exited { container, status, recorded } => {
-                self.tell(container, Message::Exited(Ending::from_wait_status(status, recorded)));
+                self.send_to(
+                    container,
+                    Message::Exited(CommandExit::from_wait_status(status, recorded)),
+                );
             }
-            Event::Disconnected => self.lose(),
+            Event::Disconnected => self.report_launcher_lost(),
         }
     }
 }

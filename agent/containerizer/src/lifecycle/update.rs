@@ -10,9 +10,9 @@ use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
-use crate::accounts::Holder;
-use crate::isolators::{BoxError, Demand};
-use crate::sandbox::Owner;
+use crate::accounts::AccountOwner;
+use crate::isolators::{BoxError, ContainerDemand};
+use crate::sandbox::FileOwner;
 use crate::shared::Shared;
 use crate::volumes;
 use crate::{Container, Process, chain};
@@ -50,14 +50,14 @@ impl Update {
             link_volumes(&shared, sandbox, &self.resources)?;
             show_volumes(&shared, container.process, &self.resources)?;
         }
-        let demand =
-            Demand::new(self.resources, &BTreeMap::new())?.with_gpus(shared.gpus().of(&id))?;
-        let demand = Demand { privileged: container.demand.privileged, ..demand };
+        let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
+            .with_gpus(shared.gpus().of(&id))?;
+        let demand = ContainerDemand { privileged: container.demand.privileged, ..demand };
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;
         shared.limit_devices(&container.cgroup, &grant.devices)?;
-        let holder = Holder {
+        let holder = AccountOwner {
             framework: self.framework,
             task: self.executor.as_str().into(),
             container: id,
@@ -74,7 +74,7 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| failed(&e))?);
     let facts = directory.metadata().map_err(|e| failed(&e))?;
-    let owner = Owner { uid: facts.uid(), gid: facts.gid() };
+    let owner = FileOwner { uid: facts.uid(), gid: facts.gid() };
     volumes::claim(&shared.config.work_dir, resources, owner)
         .and_then(|claimed| volumes::link(&directory, &claimed, owner))
         .map_err(|e| chain(&e))

@@ -18,7 +18,7 @@ pub(crate) const ENTRIES_MAX: usize = 20_000;
 
 /// Failure to open or list a path in a sandbox.
 #[derive(Debug, thiserror::Error)]
-pub enum Refused {
+pub enum SandboxPathError {
     #[error("no such file or directory")]
     Missing,
     #[error("the path leads out of the sandbox")]
@@ -35,19 +35,19 @@ pub enum Refused {
     Failed(#[source] io::Error),
 }
 
-impl From<Errno> for Refused {
+impl From<Errno> for SandboxPathError {
     fn from(errno: Errno) -> Self {
         match errno {
-            Errno::ENOENT | Errno::ENOTDIR => Refused::Missing,
-            Errno::EXDEV | Errno::ELOOP => Refused::Outside,
-            errno => Refused::Failed(errno.into()),
+            Errno::ENOENT | Errno::ENOTDIR => SandboxPathError::Missing,
+            Errno::EXDEV | Errno::ELOOP => SandboxPathError::Outside,
+            errno => SandboxPathError::Failed(errno.into()),
         }
     }
 }
 
-impl From<io::Error> for Refused {
+impl From<io::Error> for SandboxPathError {
     fn from(error: io::Error) -> Self {
-        Refused::Failed(error)
+        SandboxPathError::Failed(error)
     }
 }
 
@@ -60,7 +60,7 @@ pub struct Entry {
 
 /// An opened file or directory.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum OpenEntry {
     File(File),
     Directory(OwnedFd),
 }
@@ -72,15 +72,18 @@ pub fn is_beneath(path: &str) -> bool {
 }
 
 /// Opens a regular file below `directory`.
-pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, Refused> {
+pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, SandboxPathError> {
     match find_beneath(directory, path)? {
-        Found::File(file) => Ok(file),
-        Found::Directory(_) => Err(Refused::Kind("a directory")),
+        OpenEntry::File(file) => Ok(file),
+        OpenEntry::Directory(_) => Err(SandboxPathError::Kind("a directory")),
     }
 }
 
 /// Opens a regular file or a directory below `directory`.
-pub(crate) fn find_beneath(directory: impl AsFd, path: &str) -> Result<Found, Refused> {
+pub(crate) fn find_beneath(
+    directory: impl AsFd,
+    path: &str,
+) -> Result<OpenEntry, SandboxPathError> {
     let path = if path.is_empty() { "." } else { path };
     let found = File::from(resolve_beneath(&directory, Path::new(path))?);
     let facts = found.metadata()?;
@@ -88,21 +91,25 @@ pub(crate) fn find_beneath(directory: impl AsFd, path: &str) -> Result<Found, Re
     let directory_wanted = match kind {
         SFlag::S_IFREG => OFlag::empty(),
         SFlag::S_IFDIR => OFlag::O_DIRECTORY,
-        kind => return Err(Refused::Kind(kind_name(kind))),
+        kind => return Err(SandboxPathError::Kind(kind_name(kind))),
     };
     if kind == SFlag::S_IFREG && facts.nlink() > 1 {
         // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner is root. If the
         // sysctl `fs.protected_hardlinks` is off, a task can link any user's file into its sandbox.
         let owner = nix::sys::stat::fstat(&directory)?.st_uid;
         if owner != 0 && owner != facts.uid() {
-            return Err(Refused::Foreign);
+            return Err(SandboxPathError::Foreign);
         }
     }
     // Reopen the same file, even if the path has changed.
     let again = format!("/proc/self/fd/{}", found.as_raw_fd());
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let opened = open(again.as_str(), flags | directory_wanted, Mode::empty())?;
-    Ok(if kind == SFlag::S_IFDIR { Found::Directory(opened) } else { Found::File(opened.into()) })
+    Ok(if kind == SFlag::S_IFDIR {
+        OpenEntry::Directory(opened)
+    } else {
+        OpenEntry::File(opened.into())
+    })
 }
 
 /// Resolves a path below `directory` to an O_PATH descriptor.
@@ -115,15 +122,15 @@ fn resolve_beneath(directory: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> 
 
 /// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its target's metadata,
 /// unless the target is missing or outside the sandbox.
-pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, Refused> {
-    let Found::Directory(found) = find_beneath(&directory, path)? else {
-        return Err(Refused::NoDirectory);
+pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, SandboxPathError> {
+    let OpenEntry::Directory(found) = find_beneath(&directory, path)? else {
+        return Err(SandboxPathError::NoDirectory);
     };
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(format!("/proc/self/fd/{}", found.as_raw_fd()))? {
         let name = entry?.file_name();
         if entries.len() == ENTRIES_MAX {
-            return Err(Refused::TooMany);
+            return Err(SandboxPathError::TooMany);
         }
         // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
@@ -205,7 +212,7 @@ mod tests {
         assert_eq!(kind("", "inside"), SFlag::S_IFREG);
         assert_eq!(kind("deep/er", "parent"), SFlag::S_IFDIR);
         assert_eq!(kind("", "up"), SFlag::S_IFLNK);
-        assert!(matches!(list_beneath(&directory, "up"), Err(Refused::Outside)));
-        assert!(matches!(list_beneath(&directory, "file"), Err(Refused::NoDirectory)));
+        assert!(matches!(list_beneath(&directory, "up"), Err(SandboxPathError::Outside)));
+        assert!(matches!(list_beneath(&directory, "file"), Err(SandboxPathError::NoDirectory)));
     }
 }

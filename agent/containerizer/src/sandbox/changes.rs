@@ -15,23 +15,23 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 /// An inotify instance that the runtime waits on.
-pub(super) struct Notices {
+pub(super) struct AsyncInotify {
     inotify: Inotify,
     /// A duplicate of the inotify descriptor, registered with tokio to wait until events can be read.
     ready: AsyncFd<OwnedFd>,
 }
 
-impl Notices {
+impl AsyncInotify {
     #[expect(
         deprecated,
         reason = "the replacement of this function is unsafe; the call is sound because the \
              descriptor is owned"
     )]
-    pub(super) fn open() -> io::Result<Notices> {
+    pub(super) fn open() -> io::Result<AsyncInotify> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let waited_on = inotify.as_fd().try_clone_to_owned()?;
         let ready = AsyncFd::with_interest(waited_on, Interest::READABLE)?;
-        Ok(Notices { inotify, ready })
+        Ok(AsyncInotify { inotify, ready })
     }
 
     pub(super) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
@@ -74,20 +74,20 @@ struct Shared {
 }
 
 struct Broadcaster {
-    notices: Notices,
+    notices: AsyncInotify,
     /// Maps the inotify watch of each followed file to the channel that wakes the file's readers.
     followed: Mutex<BTreeMap<WatchDescriptor, watch::Sender<()>>>,
 }
 
 /// One reader's subscription to one file; ends on drop.
-pub struct Following {
+pub struct FileSubscription {
     hub: Arc<Broadcaster>,
     watch: WatchDescriptor,
     /// Always `Some`, until `drop` takes the receiver.
     changed: Option<watch::Receiver<()>>,
 }
 
-impl std::fmt::Debug for Following {
+impl std::fmt::Debug for FileSubscription {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Following")
     }
@@ -102,7 +102,8 @@ impl std::fmt::Debug for Changes {
 impl Changes {
     /// Creates the inotify instance. Must be called within a tokio runtime.
     pub fn start() -> io::Result<Changes> {
-        let hub = Arc::new(Broadcaster { notices: Notices::open()?, followed: Mutex::default() });
+        let hub =
+            Arc::new(Broadcaster { notices: AsyncInotify::open()?, followed: Mutex::default() });
         let pumped = Arc::clone(&hub);
         let pump = tokio::spawn(async move {
             while let Ok(events) = pumped.notices.next().await {
@@ -113,13 +114,13 @@ impl Changes {
     }
 
     /// Subscribes to all future writes to a file.
-    pub fn follow(&self, file: &File) -> io::Result<Following> {
+    pub fn follow(&self, file: &File) -> io::Result<FileSubscription> {
         let hub = Arc::clone(&self.0.hub);
         let mut followed = hub.followed.lock().unwrap_or_else(PoisonError::into_inner);
         let watch = hub.notices.add(file, AddWatchFlags::IN_MODIFY)?;
         let changed = followed.entry(watch).or_insert_with(|| watch::Sender::new(())).subscribe();
         drop(followed);
-        Ok(Following { hub, watch, changed: Some(changed) })
+        Ok(FileSubscription { hub, watch, changed: Some(changed) })
     }
 }
 
@@ -145,7 +146,7 @@ impl Broadcaster {
     }
 }
 
-impl Following {
+impl FileSubscription {
     /// Waits until the file has been written to since the previous call. Cancel-safe.
     pub async fn changed(&mut self) {
         let notified = match &mut self.changed {
@@ -160,7 +161,7 @@ impl Following {
     }
 }
 
-impl Drop for Following {
+impl Drop for FileSubscription {
     fn drop(&mut self) {
         let mut followed = self.hub.followed.lock().unwrap_or_else(PoisonError::into_inner);
         self.changed = None;

@@ -137,7 +137,7 @@ pub struct Log {
 
 /// A rotated file, such as `stdout.1`, with the values of its extended attribute.
 #[derive(Debug)]
-struct Piece {
+struct RotatedFile {
     file: File,
     /// Position of this file's first byte in the task's whole output.
     start: u64,
@@ -147,7 +147,7 @@ struct Piece {
     collapsed: u64,
 }
 
-impl Piece {
+impl RotatedFile {
     fn end(&self) -> u64 {
         self.start.saturating_add(self.length)
     }
@@ -160,9 +160,9 @@ impl Piece {
 
 /// The location of one byte of output.
 #[derive(Debug)]
-struct Found {
+struct ByteLocation {
     /// The rotated file that contains the byte, or `None` if the byte is still in the current output file.
-    piece: Option<Piece>,
+    piece: Option<RotatedFile>,
     position: u64,
     /// Offset of the byte within the file that contains it.
     offset: u64,
@@ -170,7 +170,7 @@ struct Found {
     left: u64,
 }
 
-impl Found {
+impl ByteLocation {
     fn file<'a>(&'a self, log: &'a Log) -> &'a File {
         self.piece.as_ref().map_or(&log.file, |piece| &piece.file)
     }
@@ -478,7 +478,7 @@ impl Log {
 
     /// Finds the file and the offset of the byte at `position` in the task's whole output. If rotation has deleted that
     /// byte, finds the oldest remaining byte.
-    fn find(&self, head: Head, position: u64) -> io::Result<Found> {
+    fn find(&self, head: Head, position: u64) -> io::Result<ByteLocation> {
         let mut piece = None;
         if position < head.position {
             // Take the oldest rotated file that ends after `position`. It contains the requested byte or, if that byte
@@ -489,12 +489,12 @@ impl Log {
             Some(piece) => {
                 let position = position.max(piece.start);
                 let (offset, left) = (position - piece.start, piece.end() - position);
-                Found { piece: Some(piece), position, offset, left }
+                ByteLocation { piece: Some(piece), position, offset, left }
             }
             None => {
                 let position = position.max(head.position);
                 let offset = head.offset.saturating_add(position - head.position);
-                Found { piece: None, position, offset, left: u64::MAX }
+                ByteLocation { piece: None, position, offset, left: u64::MAX }
             }
         })
     }
@@ -509,12 +509,12 @@ impl Log {
         Ok(Head { position: newest.end(), offset: if punched { after } else { offset } })
     }
 
-    fn newest(&self) -> io::Result<Option<Piece>> {
+    fn newest(&self) -> io::Result<Option<RotatedFile>> {
         self.piece_named(&self.piece_name(1))
     }
 
     /// Returns the rotated files, newest first.
-    fn pieces(&self) -> io::Result<Vec<Piece>> {
+    fn pieces(&self) -> io::Result<Vec<RotatedFile>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
             let Some(piece) = self.piece_named(&self.piece_name(number))? else { break };
@@ -524,12 +524,12 @@ impl Log {
     }
 
     /// Opens a rotated file. Returns `None` if the file is missing or was not created by rotation.
-    fn piece_named(&self, name: &str) -> io::Result<Option<Piece>> {
+    fn piece_named(&self, name: &str) -> io::Result<Option<RotatedFile>> {
         let Ok(file) = open_beneath(&self.directory, name) else { return Ok(None) };
         let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };
         let Some((start, collapsed)) = parse_attribute(&value) else { return Ok(None) };
         let length = file.metadata()?.len();
-        Ok(Some(Piece { file, start, length, collapsed }))
+        Ok(Some(RotatedFile { file, start, length, collapsed }))
     }
 
     fn lock(&self) -> &RwLock<()> {

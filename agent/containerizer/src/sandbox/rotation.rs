@@ -18,7 +18,7 @@ use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 
-use super::changes::Notices;
+use super::changes::AsyncInotify;
 use super::log::{Log, LogLimits, LogLocks, Method};
 
 /// Delay between a write to an output file and the check whether the file needs rotation.
@@ -42,7 +42,7 @@ struct Rotator {
     /// `None` if the file system does not support rotation.
     method: Option<Method>,
     locks: LogLocks,
-    notices: Notices,
+    notices: AsyncInotify,
     state: Mutex<State>,
     /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
     due: Notify,
@@ -53,7 +53,7 @@ struct Rotator {
 struct State {
     next: u64,
     /// One entry per output file of a running container.
-    logs: BTreeMap<u64, Arc<Watched>>,
+    logs: BTreeMap<u64, Arc<WatchedFile>>,
     of: BTreeMap<ContainerId, Vec<u64>>,
     armed: BTreeMap<WatchDescriptor, u64>,
     watches: BTreeMap<u64, WatchDescriptor>,
@@ -61,7 +61,7 @@ struct State {
 }
 
 /// A watched output file. It is not kept open, because there may be thousands.
-struct Watched {
+struct WatchedFile {
     container: ContainerId,
     sandbox: PathBuf,
     name: &'static str,
@@ -103,7 +103,7 @@ impl Rotation {
             limits,
             method,
             locks,
-            notices: Notices::open()?,
+            notices: AsyncInotify::open()?,
             state: Mutex::default(),
             due: Notify::new(),
             turns: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
@@ -187,7 +187,7 @@ impl Rotator {
     }
 
     fn take(&self, container: &ContainerId, sandbox: &Path, name: &'static str, inode: u64) {
-        let watched = Watched {
+        let watched = WatchedFile {
             container: container.clone(),
             sandbox: sandbox.to_owned(),
             name,
@@ -253,7 +253,7 @@ impl Rotator {
 
     /// Re-arms the inotify watches of the files that need a size check, and returns the files that exceed the size
     /// limit.
-    fn check_due(&self) -> Vec<(u64, Arc<Watched>)> {
+    fn check_due(&self) -> Vec<(u64, Arc<WatchedFile>)> {
         let due = std::mem::take(&mut self.state().due);
         let mut over = Vec::new();
         for key in due {
@@ -298,7 +298,7 @@ impl Rotator {
         over
     }
 
-    async fn rotate(self: Arc<Self>, key: u64, watched: Arc<Watched>) {
+    async fn rotate(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         // The semaphore is never closed.
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
         let (this, copied) = (Arc::clone(&self), Arc::clone(&watched));
@@ -333,7 +333,7 @@ impl Rotator {
     }
 }
 
-impl Watched {
+impl WatchedFile {
     /// Logs a warning once, until a rotation succeeds again.
     fn warn_once(&self, error: &io::Error, what: &str) {
         if !self.failed.swap(true, Ordering::AcqRel) {

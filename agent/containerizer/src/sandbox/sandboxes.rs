@@ -13,7 +13,7 @@ use super::collector::{Collector, Removals};
 use super::log::{LogLimits, LogLocks};
 use super::retention::Retention;
 use super::rotation::Rotation;
-use super::{Owner, Sandbox, SandboxError, SandboxId};
+use super::{FileOwner, Sandbox, SandboxError, SandboxId};
 
 /// Retention and log rotation settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,15 +40,15 @@ impl Default for SandboxOptions {
 pub struct Sandboxes {
     work_dir: PathBuf,
     collector: Arc<Collector>,
-    collecting: Arc<Collecting>,
+    collecting: Arc<CollectorGuard>,
     rotation: Rotation,
     locks: LogLocks,
 }
 
 #[derive(Debug)]
-struct Collecting(AbortHandle);
+struct CollectorGuard(AbortHandle);
 
-impl Drop for Collecting {
+impl Drop for CollectorGuard {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -64,7 +64,7 @@ impl Sandboxes {
             work_dir: work_dir.to_owned(),
             rotation: Rotation::start(work_dir, options.logs, locks.clone())?,
             collector,
-            collecting: Arc::new(Collecting(collecting)),
+            collecting: Arc::new(CollectorGuard(collecting)),
             locks,
         })
     }
@@ -73,7 +73,7 @@ impl Sandboxes {
     pub(crate) fn create(
         &self,
         of: &SandboxId,
-        owner: Option<Owner>,
+        owner: Option<FileOwner>,
     ) -> Result<Sandbox, SandboxError> {
         self.collector.begin(&of.container, Some(of.clone()));
         let sandbox = {

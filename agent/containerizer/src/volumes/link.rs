@@ -20,7 +20,7 @@ use nix::sys::stat::{Mode, fstat, mkdirat};
 use nix::unistd::symlinkat;
 
 use super::{VolumeError, place};
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 
 /// Failure to link a volume into a sandbox.
 #[derive(Debug, thiserror::Error)]
@@ -87,7 +87,7 @@ impl PersistentVolume {
 pub(crate) fn claim(
     work_dir: &Path,
     resources: &Resources,
-    owner: Owner,
+    owner: FileOwner,
 ) -> Result<Vec<PersistentVolume>, LinkError> {
     let mut claimed = Vec::new();
     for volume in resources.persistent_volumes().iter() {
@@ -111,7 +111,7 @@ pub(crate) fn claim(
 pub(crate) fn link(
     sandbox: impl AsFd,
     volumes: &[PersistentVolume],
-    owner: Owner,
+    owner: FileOwner,
 ) -> Result<(), LinkError> {
     volumes.iter().try_for_each(|PersistentVolume { container_path, path, .. }| {
         put_link(sandbox.as_fd(), container_path, path, owner)
@@ -119,7 +119,7 @@ pub(crate) fn link(
     })
 }
 
-pub(super) fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
+pub(super) fn set_owner(volume: &Path, shared: bool, owner: FileOwner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
     // Do not change the volume's owner if the task runs as root, because root has access anyway. Also do not change it
@@ -136,7 +136,7 @@ pub(crate) fn put_link(
     sandbox: impl AsFd,
     path: &str,
     target: &Path,
-    owner: Owner,
+    owner: FileOwner,
 ) -> io::Result<()> {
     let mut parts: Vec<&str> = path.split('/').collect();
     let Some(name) = parts.pop() else { return Err(Errno::EINVAL.into()) };
@@ -157,7 +157,7 @@ pub(crate) fn put_link(
 }
 
 /// Opens or creates a subdirectory without following links.
-fn step(directory: impl AsFd, name: &str, owner: Owner) -> io::Result<OwnedFd> {
+fn step(directory: impl AsFd, name: &str, owner: FileOwner) -> io::Result<OwnedFd> {
     let made = match mkdirat(&directory, name, Mode::from_bits_truncate(0o700)) {
         Ok(()) => true,
         Err(Errno::EEXIST) => false,
@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
 
-    const NOBODY: Owner = Owner { uid: 65534, gid: 65534 };
+    const NOBODY: FileOwner = FileOwner { uid: 65534, gid: 65534 };
 
     fn resources(id: &str, path: &str, shared: bool) -> Resources {
         let shared = if shared { r#""shared": {}, "# } else { "" };
@@ -209,7 +209,7 @@ mod tests {
             Rig { work, sandbox }
         }
 
-        fn link(&self, resources: &Resources, owner: Owner) -> Result<(), LinkError> {
+        fn link(&self, resources: &Resources, owner: FileOwner) -> Result<(), LinkError> {
             link(
                 File::open(&self.sandbox).unwrap(),
                 &claim(self.work.path(), resources, owner)?,
@@ -261,9 +261,9 @@ mod tests {
         let rig = Rig::new();
         let volume = rig.work.path().join("volumes/roles/web/v");
         rig.link(&resources("v", "a", true), NOBODY).unwrap();
-        rig.link(&resources("v", "b", true), Owner { uid: 1, gid: 1 }).unwrap();
+        rig.link(&resources("v", "b", true), FileOwner { uid: 1, gid: 1 }).unwrap();
         assert_eq!(fs::metadata(&volume).unwrap().uid(), 65534);
-        rig.link(&resources("v", "c", false), Owner { uid: 1, gid: 1 }).unwrap();
+        rig.link(&resources("v", "c", false), FileOwner { uid: 1, gid: 1 }).unwrap();
         assert_eq!(fs::metadata(&volume).unwrap().uid(), 1);
     }
 

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_sys::{
-    Forbidden, PidFd, allow_writing, attach_mount, copy_mount, forbid, in_mount_namespace,
+    MountRestriction, PidFd, allow_writing, attach_mount, copy_mount, forbid, in_mount_namespace,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -34,7 +34,7 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
         }
         make_mount_point(root, path)?;
         attach_mount(mount.as_fd(), &target)?;
-        forbid(&target, Forbidden::Privileges)
+        forbid(&target, MountRestriction::Privileges)
     })
 }
 

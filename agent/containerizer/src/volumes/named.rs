@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::link::set_owner;
-use crate::sandbox::Owner;
+use crate::sandbox::FileOwner;
 
 /// Returns the canonical path of a named volume, and creates the directory if necessary. Volume names are scoped to the
 /// role. The volume belongs to the user of the first task that uses it.
@@ -14,7 +14,7 @@ pub(crate) fn open_named(
     work_dir: &Path,
     role: &str,
     name: &str,
-    owner: Owner,
+    owner: FileOwner,
 ) -> io::Result<PathBuf> {
     // The role and the volume's name were validated, so the path built from them cannot lead out of `volumes/named`.
     let of_role = work_dir.join("volumes/named").join(role.replace('/', " "));

@@ -3,7 +3,7 @@
 use mezzo_proto::v1;
 use mezzo_types::Now;
 
-use super::Started;
+use super::CommandStart;
 
 /// The health of a task.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Health {
 
 /// The action to take after a health check has returned a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum HealthAction {
     Nothing,
     /// Report the task as healthy.
     Healthy,
@@ -33,7 +33,7 @@ impl Health {
     /// Creates the health state of a task. After an agent restart, `reported` is the health in the task's latest status
     /// update, and `failures` is the number of consecutive failures so far.
     pub(super) fn new(
-        started: Started,
+        started: CommandStart,
         check: &v1::HealthCheck,
         reported: Option<bool>,
         failures: u32,
@@ -54,18 +54,18 @@ impl Health {
         self.failures
     }
 
-    pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> Verdict {
+    pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> HealthAction {
         if passed {
             let reported = self.passed && self.failures == 0;
             self.passed = true;
             self.failures = 0;
-            return if reported { Verdict::Nothing } else { Verdict::Healthy };
+            return if reported { HealthAction::Nothing } else { HealthAction::Healthy };
         }
         let in_grace = self.grace_over_ns.is_some_and(|over| now.mono_ns <= over);
         if !self.passed && in_grace {
-            return Verdict::Nothing;
+            return HealthAction::Nothing;
         }
         self.failures = self.failures.saturating_add(1);
-        if self.failures >= self.limit { Verdict::Kill } else { Verdict::Unhealthy }
+        if self.failures >= self.limit { HealthAction::Kill } else { HealthAction::Unhealthy }
     }
 }

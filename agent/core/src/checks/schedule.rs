@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_types::Now;
 
-use super::{Started, seconds_of};
+use super::{CommandStart, seconds_of};
 
 /// Minimum interval between runs. A zero interval would be a busy loop.
 pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ enum Phase {
 }
 
 impl Schedule {
-    pub(super) fn new(started: Started, delay: f64, interval: f64, timeout: f64) -> Schedule {
+    pub(super) fn new(started: CommandStart, delay: f64, interval: f64, timeout: f64) -> Schedule {
         let timeout = seconds_of(timeout);
         Schedule {
             interval: seconds_of(interval).max(INTERVAL_MIN),

@@ -6,7 +6,7 @@ use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_proto::v1::task_status::Source;
 use mezzo_types::{ContainerId, Now};
 
-use super::Owner;
+use super::ContainerOwner;
 use crate::core::Core;
 use crate::tasks::TaskKey;
 
@@ -15,8 +15,8 @@ impl Core {
     /// the pull.
     pub(super) fn container_pulling(&mut self, now: Now, id: &ContainerId, progress: &str) {
         match self.live_owner(id) {
-            Some(Owner::Task(key)) => self.report_progress(now, &key, progress),
-            Some(Owner::Executor(key)) => self.suspend_registration_timeout(&key),
+            Some(ContainerOwner::Task(key)) => self.report_progress(now, &key, progress),
+            Some(ContainerOwner::Executor(key)) => self.suspend_registration_timeout(&key),
             None => {}
         }
     }
@@ -30,7 +30,7 @@ impl Core {
         image: Option<ResolvedImage>,
     ) {
         self.containers.set_image(id, image);
-        if let Some(Owner::Executor(key)) = self.live_owner(id) {
+        if let Some(ContainerOwner::Executor(key)) = self.live_owner(id) {
             self.restart_registration_timeout(now, &key);
         }
     }

@@ -16,7 +16,7 @@ use crate::tasks::{TaskKey, Tasks};
 
 /// The command task or the executor that a container was created for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Owner {
+pub(crate) enum ContainerOwner {
     Task(TaskKey),
     Executor(ExecutorKey),
 }
@@ -35,7 +35,7 @@ pub(crate) struct Containers {
 
 #[derive(Debug)]
 struct Container {
-    owner: Owner,
+    owner: ContainerOwner,
     process: Option<Process>,
     destroying: bool,
     image: Option<ResolvedImage>,
@@ -50,7 +50,7 @@ impl Containers {
         self.by_id.contains_key(id)
     }
 
-    pub(crate) fn owner(&self, id: &ContainerId) -> Option<&Owner> {
+    pub(crate) fn owner(&self, id: &ContainerId) -> Option<&ContainerOwner> {
         Some(&self.by_id.get(id)?.owner)
     }
 
@@ -71,7 +71,7 @@ impl Containers {
     }
 
     /// Adds a container, unless it is known already.
-    pub(crate) fn add(&mut self, id: ContainerId, owner: Owner) {
+    pub(crate) fn add(&mut self, id: ContainerId, owner: ContainerOwner) {
         self.by_id.entry(id).or_insert(Container {
             owner,
             process: None,
@@ -85,7 +85,7 @@ impl Containers {
     pub(super) fn recover(&mut self, record: ContainerRecord) {
         let ContainerRecord { pid, start_time_ticks, .. } = record;
         let process = (pid != 0).then_some(Process { pid, start_time_ticks });
-        let owner = Owner::Task((record.framework_id.into(), record.executor_id.into()));
+        let owner = ContainerOwner::Task((record.framework_id.into(), record.executor_id.into()));
         self.by_id.insert(
             record.container_id.into(),
             Container { owner, process, destroying: false, image: record.image },
@@ -96,9 +96,9 @@ impl Containers {
     /// has claimed the container.
     pub(crate) fn claim(&mut self, id: &ContainerId, key: &ExecutorKey) -> bool {
         match self.by_id.get_mut(id).map(|container| &mut container.owner) {
-            Some(Owner::Executor(current)) => return current == key,
-            Some(owner) => *owner = Owner::Executor(key.clone()),
-            None => self.add(id.clone(), Owner::Executor(key.clone())),
+            Some(ContainerOwner::Executor(current)) => return current == key,
+            Some(owner) => *owner = ContainerOwner::Executor(key.clone()),
+            None => self.add(id.clone(), ContainerOwner::Executor(key.clone())),
         }
         true
     }
@@ -148,8 +148,10 @@ impl Containers {
         let container = self.by_id.get(id)?;
         let Process { pid, start_time_ticks } = container.process.unwrap_or_default();
         let (framework_id, executor_id) = match &container.owner {
-            Owner::Task((framework, task)) => (framework.to_string(), task.to_string()),
-            Owner::Executor((framework, executor)) => (framework.to_string(), executor.to_string()),
+            ContainerOwner::Task((framework, task)) => (framework.to_string(), task.to_string()),
+            ContainerOwner::Executor((framework, executor)) => {
+                (framework.to_string(), executor.to_string())
+            }
         };
         Some(ContainerRecord {
             container_id: id.to_string(),
@@ -180,7 +182,7 @@ impl Containers {
     }
 }
 
-impl Owner {
+impl ContainerOwner {
     /// Returns the container that this task or executor uses now, or `None` if it has ended. A framework can reuse an
     /// id, so an older container with the same owner may still exist.
     pub(super) fn current_container<'a>(
@@ -189,8 +191,8 @@ impl Owner {
         executors: &'a Executors,
     ) -> Option<&'a ContainerId> {
         match self {
-            Owner::Task(key) => tasks.live(key)?.container(),
-            Owner::Executor(key) => executors.get(key).map(Executor::container),
+            ContainerOwner::Task(key) => tasks.live(key)?.container(),
+            ContainerOwner::Executor(key) => executors.get(key).map(Executor::container),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! [`Departure`]: the agent's progress in leaving the cluster.
 
 use crate::effect::Effect;
-use crate::identity::Identity;
+use crate::identity::IdentityState;
 use crate::output::Output;
 
 #[derive(Debug, Default)]
@@ -52,7 +52,11 @@ impl Departure {
     }
 
     /// Deletes the agent's id from the checkpoint if the phase is `Unregistering`. Returns `false` in any other phase.
-    pub(super) fn end_membership(&mut self, identity: &mut Identity, output: &mut Output) -> bool {
+    pub(super) fn end_membership(
+        &mut self,
+        identity: &mut IdentityState,
+        output: &mut Output,
+    ) -> bool {
         if self.phase != Phase::Unregistering {
             return false;
         }

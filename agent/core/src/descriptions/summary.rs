@@ -23,9 +23,9 @@ pub(super) fn of_task(info: &v1::TaskInfo) -> v1::TaskInfo {
         limits: ["cpus", "mem"].into_iter().filter_map(limit).collect(),
         executor: info.executor.as_ref().map(of_executor),
         command: info.command.as_ref().map(of_command),
-        container: info.container.as_ref().and_then(if_small),
-        health_check: info.health_check.as_ref().and_then(if_small),
-        check: info.check.as_ref().and_then(if_small),
+        container: info.container.as_ref().and_then(clone_if_small),
+        health_check: info.health_check.as_ref().and_then(clone_if_small),
+        check: info.check.as_ref().and_then(clone_if_small),
         kill_policy: info.kill_policy,
         max_completion_time: info.max_completion_time,
         ..v1::TaskInfo::default()
@@ -39,7 +39,7 @@ pub(super) fn of_executor(info: &v1::ExecutorInfo) -> v1::ExecutorInfo {
         framework_id: info.framework_id.clone(),
         resources: merged_resources(&info.resources),
         command: info.command.as_ref().map(of_command),
-        container: info.container.as_ref().and_then(if_small),
+        container: info.container.as_ref().and_then(clone_if_small),
         shutdown_grace_period: info.shutdown_grace_period,
         ..v1::ExecutorInfo::default()
     }
@@ -64,13 +64,13 @@ pub(crate) fn merged_resources(resources: &[v1::Resource]) -> Vec<v1::Resource> 
 }
 
 fn of_command(command: &v1::CommandInfo) -> v1::CommandInfo {
-    if_small(command).unwrap_or_else(|| v1::CommandInfo {
+    clone_if_small(command).unwrap_or_else(|| v1::CommandInfo {
         user: command.user.as_deref().map(truncated),
         ..v1::CommandInfo::default()
     })
 }
 
-fn if_small<M: Message + Clone>(message: &M) -> Option<M> {
+fn clone_if_small<M: Message + Clone>(message: &M) -> Option<M> {
     (message.encoded_len() <= FIELD_BYTES_MAX).then(|| message.clone())
 }
 

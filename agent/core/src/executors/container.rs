@@ -1,6 +1,6 @@
 //! The start, resizing and exit of an executor's container.
 
-use mezzo_agent_container::Ending;
+use mezzo_agent_container::CommandExit;
 use mezzo_proto::internal::v1::{ExecutorExited, agent_to_master};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{Now, TaskId};
@@ -78,7 +78,7 @@ impl Core {
     }
 
     /// Removes an executor, ends its tasks, and notifies the master.
-    pub(crate) fn executor_exited(&mut self, now: Now, key: &ExecutorKey, ending: Ending) {
+    pub(crate) fn executor_exited(&mut self, now: Now, key: &ExecutorKey, ending: CommandExit) {
         let Some(mut executor) = self.executors.remove(key, &mut self.frameworks) else { return };
         self.output.view(ViewChange::ExecutorGone(key.0.clone(), key.1.clone()));
         self.statistics.executors_ended += 1;
@@ -102,11 +102,11 @@ impl Core {
 
     /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is lost, the master
     /// sees in the next registration that the executor is gone.
-    pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: Ending) {
+    pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: CommandExit) {
         let Some(link) = self.link.registered_id() else { return };
         let wait_status = match ending {
-            Ending::Status(status) => status,
-            Ending::Unknown => -1,
+            CommandExit::Status(status) => status,
+            CommandExit::Unknown => -1,
         };
         let exited = ExecutorExited {
             framework_id: key.0.to_string(),

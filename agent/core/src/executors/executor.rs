@@ -5,7 +5,7 @@ mod tasks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_agent_container::{Ending, Limitation};
+use mezzo_agent_container::{CommandExit, Limitation};
 use mezzo_proto::storage::v1::{ExecutorRecord, executor_record};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::{memory_of, v1};
@@ -298,16 +298,16 @@ impl Executor {
     }
 
     /// Returns the cause of the executor's exit. An exceeded limit takes precedence.
-    pub(super) fn exit_cause(&self, ending: Ending) -> ExitCause {
+    pub(super) fn exit_cause(&self, ending: CommandExit) -> ExitCause {
         let terminated =
             |message| ExitCause::Failure(Failure::failed(Reason::ExecutorTerminated, message));
         match (&self.limitation, &self.failure, ending) {
             (Some(limitation), _, _) => ExitCause::Limitation(limitation.clone()),
             (None, Some(failure), _) => ExitCause::Failure(failure.clone()),
-            (None, None, Ending::Status(status)) => {
+            (None, None, CommandExit::Status(status)) => {
                 terminated(format!("Executor terminated: {}", exit_message(status)))
             }
-            (None, None, Ending::Unknown) => terminated("Executor terminated".to_owned()),
+            (None, None, CommandExit::Unknown) => terminated("Executor terminated".to_owned()),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_agent_container::{Ending, Workload};
+use mezzo_agent_container::{CommandExit, Workload};
 use mezzo_proto::internal::v1::{LaunchPosition, RunTaskGroup};
 use mezzo_proto::v1;
 use mezzo_proto::v1::executor_info;
@@ -14,7 +14,7 @@ use mezzo_types::{ContainerId, FrameworkId, HasSecrets, Now, Resources, TaskId};
 use super::queue::Batch;
 use super::{Executor, ExecutorKey};
 use crate::allocation::{allocate, with_framework};
-use crate::containers::Owner;
+use crate::containers::ContainerOwner;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::input::LinkId;
@@ -165,7 +165,7 @@ impl Core {
         let original = Arc::new(info);
         let redacted = redacted.map_or_else(|| original.clone(), Arc::new);
 
-        let container = self.add_container(Owner::Executor(key.clone()));
+        let container = self.add_container(ContainerOwner::Executor(key.clone()));
         let mut executor = Executor::with_tasks(redacted, launch.role, container.clone(), batch);
         executor.start_timeout(now, &self.config);
         self.insert_executor(key.clone(), executor, launch.framework.clone());
@@ -253,7 +253,7 @@ impl Core {
         if self.executors.contains(key) {
             self.shut_down_executor(now, key);
         } else {
-            self.send_executor_exited(key, Ending::Unknown);
+            self.send_executor_exited(key, CommandExit::Unknown);
         }
     }
 }

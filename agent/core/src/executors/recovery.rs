@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_proto::storage::v1::ExecutorRecord;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{ContainerId, Now};
@@ -76,35 +76,41 @@ impl Core {
     pub(crate) fn resume_executors(
         &mut self,
         now: Now,
-        observed: &BTreeMap<ContainerId, Observed>,
+        observed: &BTreeMap<ContainerId, ObservedState>,
     ) {
         for key in self.executors.keys() {
             self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
             self.publish_executor(&key);
             if let Some(id) = self.executors.get(&key).map(Executor::container).cloned() {
-                let found = observed.get(&id).cloned().unwrap_or(Observed::NotStarted);
+                let found = observed.get(&id).cloned().unwrap_or(ObservedState::NotStarted);
                 self.resume_executor(now, &key, &id, found);
             }
         }
     }
 
-    fn resume_executor(&mut self, now: Now, key: &ExecutorKey, id: &ContainerId, found: Observed) {
+    fn resume_executor(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        id: &ContainerId,
+        found: ObservedState,
+    ) {
         let was_started = self.containers.pid(id).is_some();
         match found {
-            Observed::NotStarted | Observed::Failed { .. } if was_started => {
-                self.container_exited(now, id, Ending::Unknown);
+            ObservedState::NotStarted | ObservedState::Failed { .. } if was_started => {
+                self.container_exited(now, id, CommandExit::Unknown);
             }
-            Observed::NotStarted => {
+            ObservedState::NotStarted => {
                 let message = "The agent was restarted before it started the executor";
                 let failure = Failure::dropped(Reason::AgentRestarted, message);
                 for task in self.executors.task_keys(key) {
                     self.fail_task(now, &task, &failure);
                 }
-                self.container_exited(now, id, Ending::Unknown);
+                self.container_exited(now, id, CommandExit::Unknown);
             }
-            Observed::Failed { message } => self.container_launch_failed(now, id, &message),
-            Observed::Launching => self.await_executor(now, key),
-            Observed::Running { pid, start_time_ticks, limitation } => {
+            ObservedState::Failed { message } => self.container_launch_failed(now, id, &message),
+            ObservedState::Launching => self.await_executor(now, key),
+            ObservedState::Running { pid, start_time_ticks, limitation } => {
                 if !was_started {
                     self.container_started(now, id, Process { pid, start_time_ticks });
                 }
@@ -113,7 +119,7 @@ impl Core {
                     self.container_limited(id, limitation);
                 }
             }
-            Observed::Ended { ending, limitation } => {
+            ObservedState::Ended { ending, limitation } => {
                 if let Some(limitation) = limitation {
                     self.container_limited(id, limitation);
                 }

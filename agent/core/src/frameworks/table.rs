@@ -95,7 +95,7 @@ impl Frameworks {
         let info_bytes = memory_of(&*info);
         self.memory.take(id, info.principal.as_deref(), info_bytes);
         if let Some(framework) = self.by_id.get_mut(id) {
-            self.memory.give_back(id, framework.info_bytes);
+            self.memory.release(id, framework.info_bytes);
             framework.info = info;
             framework.info_bytes = info_bytes;
         } else {
@@ -118,7 +118,7 @@ impl Frameworks {
     pub(crate) fn resize_member(&mut self, id: &FrameworkId, old_bytes: usize, new_bytes: usize) {
         if old_bytes != new_bytes {
             let principal = self.by_id.get(id).and_then(|of| of.info.principal.as_deref());
-            self.memory.give_back(id, old_bytes);
+            self.memory.release(id, old_bytes);
             self.memory.take(id, principal, new_bytes);
         }
     }
@@ -127,7 +127,7 @@ impl Frameworks {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members -= 1;
         self.members -= 1;
-        self.memory.give_back(id, bytes);
+        self.memory.release(id, bytes);
     }
 
     /// Checks that new tasks of this size fit into the framework's share of the memory.
@@ -184,7 +184,7 @@ impl Frameworks {
         let Some(idle) = self.by_id.get(id).filter(|framework| framework.members == 0) else {
             return false;
         };
-        self.memory.give_back(id, idle.info_bytes);
+        self.memory.release(id, idle.info_bytes);
         self.by_id.remove(id);
         output.view(ViewChange::FrameworkGone(id.clone()));
         true

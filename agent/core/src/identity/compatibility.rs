@@ -138,7 +138,10 @@ fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), Recover
     }
     let (old, new) = (attributes(was), attributes(is));
     for attribute in old.iter() {
-        if !new.iter().any(|other| other.name == attribute.name && grew(attribute, other)) {
+        if !new
+            .iter()
+            .any(|other| other.name == attribute.name && is_same_or_larger(attribute, other))
+        {
             let field = format!("attribute {}", attribute.name);
             let alike = new.iter().filter(|other| other.name == attribute.name);
             let now: Vec<String> = alike.map(|other| other.value.to_string()).collect();
@@ -148,7 +151,7 @@ fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), Recover
     Ok(())
 }
 
-fn grew(was: &Attribute, is: &Attribute) -> bool {
+fn is_same_or_larger(was: &Attribute, is: &Attribute) -> bool {
     match (&was.value, &is.value) {
         (AttributeValue::Scalar(was), AttributeValue::Scalar(is)) => is >= was,
         (AttributeValue::Ranges(was), AttributeValue::Ranges(is)) => is.contains(was),

@@ -1,4 +1,4 @@
-//! [`Deferred`]: the messages from the master that wait while an operation creates volumes.
+//! [`DeferredMessages`]: the messages from the master that wait while an operation creates volumes.
 //!
 //! Operations are applied one at a time, in the master's order. Another message overtakes the waiting messages, unless:
 //!
@@ -16,7 +16,7 @@ use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
 use mezzo_types::{FrameworkId, Resources};
 
-use super::dependencies::{Dependencies, Usage};
+use super::dependencies::{Dependencies, ResourceUse};
 use super::headroom::Headroom;
 use super::position_of;
 use crate::tasks::TaskKey;
@@ -26,7 +26,7 @@ use crate::tasks::TaskKey;
 const DEFERRED_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
-pub(super) struct Deferred {
+pub(super) struct DeferredMessages {
     /// The messages, numbered in the order of their arrival.
     queue: BTreeMap<u64, (MasterToAgent, Dependencies)>,
     next_number: u64,
@@ -42,7 +42,7 @@ pub(super) struct Deferred {
     last_position: LaunchPosition,
 }
 
-impl Deferred {
+impl DeferredMessages {
     pub(super) fn len(&self) -> usize {
         self.queue.len()
     }
@@ -67,9 +67,9 @@ impl Deferred {
             return false;
         }
         match &message.usage {
-            Usage::None => true,
-            Usage::Launch(resources) => self.headroom.try_take(resources, used),
-            Usage::Operation { .. } => false,
+            ResourceUse::None => true,
+            ResourceUse::Launch(resources) => self.headroom.try_take(resources, used),
+            ResourceUse::Operation { .. } => false,
         }
     }
 
@@ -140,7 +140,7 @@ fn task_to_kill(message: &MasterToAgent) -> Option<TaskKey> {
 
 /// Returns the roles whose reservations or volumes a message changes.
 fn changed_roles(message: &Dependencies) -> impl Iterator<Item = &String> {
-    let is_operation = matches!(message.usage, Usage::Operation { .. });
+    let is_operation = matches!(message.usage, ResourceUse::Operation { .. });
     message.roles.iter().filter(move |_| is_operation)
 }
 

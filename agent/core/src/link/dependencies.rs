@@ -16,12 +16,12 @@ pub(super) struct Dependencies {
     pub(super) framework: Option<FrameworkId>,
     /// Roles of the dynamic reservations and volumes that a launch uses or an operation changes.
     pub(super) roles: BTreeSet<String>,
-    pub(super) usage: Usage,
+    pub(super) usage: ResourceUse,
 }
 
 /// The use that a message makes of *plain* resources, which are neither dynamically reserved nor volumes.
 #[derive(Debug)]
-pub(super) enum Usage {
+pub(super) enum ResourceUse {
     None,
     Launch(Resources),
     Operation { consumed: Resources, converted: Resources },
@@ -57,19 +57,19 @@ impl Dependencies {
     }
 
     fn new(framework: Option<FrameworkId>) -> Self {
-        Dependencies { framework, roles: BTreeSet::new(), usage: Usage::None }
+        Dependencies { framework, roles: BTreeSet::new(), usage: ResourceUse::None }
     }
 
     fn of_launch(framework: Option<FrameworkId>, resources: &Resources) -> Self {
         let roles = roles_of(resources).collect();
-        Dependencies { framework, roles, usage: Usage::Launch(plain(resources)) }
+        Dependencies { framework, roles, usage: ResourceUse::Launch(plain(resources)) }
     }
 
     fn of_operation(framework: Option<FrameworkId>, info: Option<&v1::offer::Operation>) -> Self {
         let operation = info.and_then(|info| ResourceOperation::from_proto(info).ok());
         let steps = operation.map(|valid| valid.unallocated().conversions()).unwrap_or_default();
         let sides = steps.iter().flat_map(|step| [&step.consumed, &step.converted]);
-        let usage = Usage::Operation {
+        let usage = ResourceUse::Operation {
             consumed: steps.iter().map(|step| plain(&step.consumed)).sum(),
             converted: steps.iter().map(|step| plain(&step.converted)).sum(),
         };

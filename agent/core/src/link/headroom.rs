@@ -6,9 +6,9 @@
 
 use mezzo_types::Resources;
 
-use super::dependencies::Usage;
+use super::dependencies::ResourceUse;
 
-/// The accounts of the plain resources (see [`Usage`]), since the queue of deferred messages was last empty.
+/// The accounts of the plain resources (see [`ResourceUse`]), since the queue of deferred messages was last empty.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
     /// The resources that the agent has before and after each of the operations.
@@ -28,11 +28,11 @@ impl Headroom {
     }
 
     /// Accounts for a message that is deferred.
-    pub(super) fn add(&mut self, usage: &Usage) {
+    pub(super) fn add(&mut self, usage: &ResourceUse) {
         match usage {
-            Usage::None => {}
-            Usage::Launch(resources) => self.deferred += resources,
-            Usage::Operation { consumed, converted } => {
+            ResourceUse::None => {}
+            ResourceUse::Launch(resources) => self.deferred += resources,
+            ResourceUse::Operation { consumed, converted } => {
                 self.floor = self.floor.without(&consumed.without(&self.released));
                 self.released = self.released.without(consumed);
                 self.released += converted;
@@ -41,9 +41,9 @@ impl Headroom {
     }
 
     /// Accounts for a deferred message that has been handled.
-    pub(super) fn remove(&mut self, usage: &Usage) {
+    pub(super) fn remove(&mut self, usage: &ResourceUse) {
         self.used = None;
-        if let Usage::Launch(resources) = usage {
+        if let ResourceUse::Launch(resources) = usage {
             self.deferred = self.deferred.without(resources);
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent, Registered};
 use mezzo_types::Now;
 
-use super::deferred::Deferred;
+use super::deferred::DeferredMessages;
 use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::invariants::Violation;
@@ -38,7 +38,7 @@ struct Connection {
     /// Monotonic time of the next check whether the master has been silent for too long. An incoming message updates
     /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
-    deferred: Deferred,
+    deferred: DeferredMessages,
 }
 
 impl Link {
@@ -71,7 +71,7 @@ impl Link {
             timeout: REGISTRATION_TIMEOUT,
             last_message_ns: now.mono_ns,
             due_ns: Some(now.plus(REGISTRATION_TIMEOUT)),
-            deferred: Deferred::default(),
+            deferred: DeferredMessages::default(),
         });
     }
 
@@ -111,7 +111,7 @@ impl Link {
         }
     }
 
-    pub(super) fn deferred_mut(&mut self) -> Option<&mut Deferred> {
+    pub(super) fn deferred_mut(&mut self) -> Option<&mut DeferredMessages> {
         Some(&mut self.connection.as_mut()?.deferred)
     }
 

@@ -17,7 +17,7 @@ use mezzo_types::{Now, Position, Resource, ResourceOperation, Resources, Uuid16}
 use crate::config::Config;
 use crate::effect::{Change, Effect, ViewChange};
 use crate::identity::compatibility::RecoverError;
-use crate::identity::{Identity, compatibility};
+use crate::identity::{IdentityState, compatibility};
 use crate::input::LinkId;
 use crate::invariants::Violation;
 use crate::output::Output;
@@ -28,9 +28,9 @@ pub(crate) struct Operations {
     /// The configured resources with all finished operations applied.
     total: Resources,
     by_uuid: BTreeMap<Uuid16, Operation>,
-    updates: UpdateStreams<Uuid16, Pending>,
+    updates: UpdateStreams<Uuid16, PendingOperationUpdate>,
     /// The operation whose volume directories the I/O shell is creating.
-    creating: Option<(Request, Plan)>,
+    creating: Option<(Request, ValidatedOperation)>,
 }
 
 /// An operation as the master requested it.
@@ -44,7 +44,7 @@ pub(super) struct Request {
 
 /// A valid operation, and the agent's total resources after it.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct ValidatedOperation {
     pub(super) operation: ResourceOperation,
     pub(super) total: Resources,
 }
@@ -57,7 +57,7 @@ struct Operation {
 
 /// A status update of an operation that has not been acknowledged yet.
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingOperationUpdate {
     update: Box<OperationUpdate>,
     /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
     after: Position,
@@ -115,11 +115,14 @@ impl Operations {
         self.creating.is_some()
     }
 
-    pub(super) fn begin_creating(&mut self, request: Request, plan: Plan) {
+    pub(super) fn begin_creating(&mut self, request: Request, plan: ValidatedOperation) {
         self.creating = Some((request, plan));
     }
 
-    pub(super) fn finish_creating(&mut self, uuid: Uuid16) -> Option<(Request, Plan)> {
+    pub(super) fn finish_creating(
+        &mut self,
+        uuid: Uuid16,
+    ) -> Option<(Request, ValidatedOperation)> {
         self.creating.take_if(|(request, _)| request.uuid == uuid)
     }
 
@@ -129,8 +132,8 @@ impl Operations {
         now: Now,
         request: Request,
         status: v1::OperationStatus,
-        plan: Option<Plan>,
-        identity: &Identity,
+        plan: Option<ValidatedOperation>,
+        identity: &IdentityState,
         output: &mut Output,
     ) {
         let mut changes = Vec::new();
@@ -155,7 +158,7 @@ impl Operations {
         output.view(ViewChange::Total(Box::new(plan.total)));
     }
 
-    fn insert(&mut self, operation: Operation, identity: &Identity, output: &mut Output) {
+    fn insert(&mut self, operation: Operation, identity: &IdentityState, output: &mut Output) {
         output.view(ViewChange::Operation(Box::new(operation.view(identity.id()))));
         self.by_uuid.insert(operation.request.uuid, operation);
     }
@@ -178,7 +181,7 @@ impl Operations {
             operation_uuid: request.uuid_bytes(),
             status: Some(status),
         };
-        let body = Pending { update: Box::new(update), after };
+        let body = PendingOperationUpdate { update: Box::new(update), after };
         self.updates.push(now, request.uuid, Update { uuid, terminal: true, body }).is_ok()
     }
 
@@ -220,7 +223,7 @@ impl Operations {
     pub(crate) fn forward(&mut self, link: Option<LinkId>, output: &mut Output) {
         while let Some(StreamEffect::Send { update, .. }) = self.updates.poll_effect() {
             let Some(link) = link else { continue };
-            let Pending { update, after } = update.body;
+            let PendingOperationUpdate { update, after } = update.body;
             output.send_after(link, agent_to_master::Message::OperationUpdate(update), after);
         }
     }

@@ -1,11 +1,11 @@
 //! The start, the checks and the end of a command task. The agent acts as the task's executor.
 
-use mezzo_agent_container::{CheckKind, CheckOutcome, Ending};
+use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit};
 use mezzo_proto::v1;
 use mezzo_types::Now;
 
 use super::{Failure, KillCause, Task, TaskKey};
-use crate::checks::Finding;
+use crate::checks::CheckAction;
 use crate::core::Core;
 use crate::effect::Change;
 
@@ -44,7 +44,7 @@ impl Core {
         self.end_task(now, key, status);
     }
 
-    pub(crate) fn command_exited(&mut self, now: Now, key: &TaskKey, ending: Ending) {
+    pub(crate) fn command_exited(&mut self, now: Now, key: &TaskKey, ending: CommandExit) {
         self.end_task(now, key, self.ending_status(now, key, ending));
     }
 
@@ -65,7 +65,7 @@ impl Core {
         let finding = self.update_task(key, |task| task.finish_check(now, kind, outcome));
         let Some(finding) = finding.flatten() else { return };
         self.statistics.count_check(kind, outcome);
-        let Finding::Report { message, kill } = finding else { return };
+        let CheckAction::Report { message, kill } = finding else { return };
         self.report_check(now, key, kind, message);
         if kill {
             self.kill_task(now, key, None, KillCause::Unhealthy);

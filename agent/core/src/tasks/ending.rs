@@ -1,6 +1,6 @@
 //! Translates the exit of a command into Mesos' states, reasons and messages.
 
-use mezzo_agent_container::{Ending, signal_name};
+use mezzo_agent_container::{CommandExit, signal_name};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::{Reason, Source, Termination};
@@ -45,10 +45,15 @@ pub(crate) fn exit_message(status: i32) -> String {
 
 impl Core {
     /// Returns the terminal status of a task whose command ran.
-    pub(super) fn ending_status(&self, now: Now, key: &TaskKey, ending: Ending) -> v1::TaskStatus {
+    pub(super) fn ending_status(
+        &self,
+        now: Now,
+        key: &TaskKey,
+        ending: CommandExit,
+    ) -> v1::TaskStatus {
         let exit = match ending {
-            Ending::Status(status) => Some(Exit::from_wait_status(status)),
-            Ending::Unknown => None,
+            CommandExit::Status(status) => Some(Exit::from_wait_status(status)),
+            CommandExit::Unknown => None,
         };
         let limitation = self.tasks.get(key).and_then(Task::limitation);
         let mut status = match limitation {

@@ -11,7 +11,7 @@ use mezzo_types::{FrameworkId, Now, Resources, TaskId};
 
 use super::{Failure, ReceivedTask, Task, TaskKey};
 use crate::allocation::allocate;
-use crate::containers::Owner;
+use crate::containers::ContainerOwner;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::executors::ExecutorLaunch;
@@ -70,7 +70,7 @@ impl Core {
                 return self.reject_task(now, &key, task, framework, &failure, changes);
             }
         };
-        let container = self.add_container(Owner::Task(key.clone()));
+        let container = self.add_container(ContainerOwner::Task(key.clone()));
         task.place_in(container.clone(), None);
         self.insert_task(key.clone(), task, framework);
         if !is_on(Bug::AgentLaunchesUnwritten) {

@@ -15,14 +15,14 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_proto::storage::v1::TaskRecord;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_types::{ContainerId, Now};
 
 use super::{Failure, Task, TaskKey};
-use crate::containers::{Owner, Process};
+use crate::containers::{ContainerOwner, Process};
 use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
@@ -35,7 +35,7 @@ impl Core {
         mut record: TaskRecord,
         updates: &mut UpdateRecords,
         startup: Startup,
-        observed: &BTreeMap<ContainerId, Observed>,
+        observed: &BTreeMap<ContainerId, ObservedState>,
     ) {
         // Earlier releases did not limit the nesting of container ids in statuses, so apply the limit now.
         record.updates.iter_mut().chain(&mut record.latest).for_each(limit_nesting);
@@ -71,20 +71,20 @@ impl Core {
             self.rejoin_executor(now, &executor, &key);
         } else if let Some(container) = task.container().cloned() {
             // The container is normally known from its own checkpoint record. Add it here in case that record was lost.
-            self.containers.add(container.clone(), Owner::Task(key.clone()));
-            let found = observed.get(&container).cloned().unwrap_or(Observed::NotStarted);
+            self.containers.add(container.clone(), ContainerOwner::Task(key.clone()));
+            let found = observed.get(&container).cloned().unwrap_or(ObservedState::NotStarted);
             self.resume_command(now, &key, &container, found);
         }
     }
 
-    fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, found: Observed) {
+    fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, found: ObservedState) {
         let Some(task) = self.tasks.get(key) else { return };
         let (was_running, killed) = (task.is_running(), task.is_being_killed());
         match found {
-            Observed::NotStarted | Observed::Failed { .. } if was_running => {
-                self.container_exited(now, id, Ending::Unknown);
+            ObservedState::NotStarted | ObservedState::Failed { .. } if was_running => {
+                self.container_exited(now, id, CommandExit::Unknown);
             }
-            Observed::NotStarted => {
+            ObservedState::NotStarted => {
                 self.end_interrupted_launch(
                     now,
                     key,
@@ -92,10 +92,10 @@ impl Core {
                 );
                 self.containers.destroy(id, &mut self.output);
             }
-            Observed::Failed { message } => self.container_launch_failed(now, id, &message),
-            Observed::Launching if killed => self.containers.destroy(id, &mut self.output),
-            Observed::Launching => {}
-            Observed::Running { pid, start_time_ticks, limitation } => {
+            ObservedState::Failed { message } => self.container_launch_failed(now, id, &message),
+            ObservedState::Launching if killed => self.containers.destroy(id, &mut self.output),
+            ObservedState::Launching => {}
+            ObservedState::Running { pid, start_time_ticks, limitation } => {
                 let process = Process { pid, start_time_ticks };
                 if was_running {
                     self.resume_running(now, key, id, process);
@@ -109,7 +109,7 @@ impl Core {
                     self.container_limited(id, limitation);
                 }
             }
-            Observed::Ended { ending, limitation } => {
+            ObservedState::Ended { ending, limitation } => {
                 if let Some(limitation) = limitation {
                     self.container_limited(id, limitation);
                 }

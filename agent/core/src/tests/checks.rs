@@ -1,7 +1,7 @@
 //! Tests of health checks and general checks (`TaskInfo.check`): their schedule, their status updates and their
 //! consequences.
 
-use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, Observed, Probe};
+use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, ObservedState, Probe};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState::{self, TaskKilled, TaskKilling, TaskRunning};
 use mezzo_proto::v1::framework_info::capability;
@@ -319,7 +319,7 @@ fn health_state_survives_restart() {
         found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
     }
     settle(&mut world);
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.register(super::LINK, super::TERM);
     world.effects.clear();
@@ -338,7 +338,7 @@ fn health_state_survives_restart() {
         "the fourth failure in a row must kill the task: {transcript}"
     );
     // After another restart, the agent still knows that it killed the task for being unhealthy.
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.exited(&container, 15);
     assert_eq!(world.latest("t").healthy, Some(false));
@@ -348,7 +348,7 @@ fn health_state_survives_restart() {
 fn restart_does_not_reset_delay() {
     let (mut world, container) = running(&checked_task(Some(health()), None));
     world.pass(10.0);
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.pass(4.9);
     assert_eq!(requested_checks(&mut world), []);
@@ -383,7 +383,7 @@ fn completion_time_counts_from_the_start_also_after_a_restart() {
         next(&mut world, &container, FAIL);
         next(&mut world, &container, PASS);
     }
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.transcript();
     world.pass(1.9);
@@ -395,14 +395,14 @@ fn completion_time_counts_from_the_start_also_after_a_restart() {
 }
 
 /// A direct port of Mesos' health checker (`src/checks/health_checker.cpp`).
-struct Reference {
+struct MesosHealthChecker {
     initializing: bool,
     consecutive_failures: u32,
     limit: u32,
     grace_s: f64,
 }
 
-impl Reference {
+impl MesosHealthChecker {
     /// Returns the reported health, and whether the task is killed.
     fn result(&mut self, seconds_since_start: f64, passes: bool) -> (Option<bool>, bool) {
         if !passes {
@@ -437,7 +437,7 @@ proptest! {
         let (mut world, container) = running(&checked_task(Some(check), None));
         let began = world.now;
         let mut reference =
-            Reference { initializing: true, consecutive_failures: 0, limit, grace_s };
+            MesosHealthChecker { initializing: true, consecutive_failures: 0, limit, grace_s };
         for (what, takes_s) in steps {
             world.effects.clear();
             world.pass(1.0);
@@ -445,7 +445,7 @@ proptest! {
             world.pass(takes_s);
             if what == 0 {
                 // Restart the agent while the check runs, so that its result is lost.
-                let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+                let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
                 world.restart(config(), &[(&container, alive)]);
                 world.register(super::LINK, super::TERM);
                 continue;

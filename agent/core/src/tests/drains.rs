@@ -1,6 +1,6 @@
 //! Draining, also across reconnections and restarts.
 
-use mezzo_agent_container::Observed;
+use mezzo_agent_container::ObservedState;
 use mezzo_proto::internal::v1::{Drain, UpdateFramework, master_to_agent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
@@ -131,7 +131,7 @@ fn drain_survives_restart_and_ends_at_registration() {
     let mut world = World::registered();
     let container = world.running("t");
     drain(&mut world, Some(60.0), true);
-    let found = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let found = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, found)]);
     assert!(world.records.drain.is_some());
     world.register(LinkId(2), TERM);
@@ -159,7 +159,7 @@ fn applies_and_checkpoints_framework_update() {
     let unknown = v1::FrameworkInfo { id: None, ..renamed.clone() };
     world.master(update(&unknown));
     assert_eq!(world.transcript(), "");
-    let runs = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, runs)]);
     assert_eq!(world.core.frameworks.info(&"f".into()).map(|info| &**info), Some(&renamed));
 }

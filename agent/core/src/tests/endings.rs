@@ -1,6 +1,6 @@
 //! Terminal statuses of command tasks.
 
-use mezzo_agent_container::{ContainerEvent, Ending, Limitation};
+use mezzo_agent_container::{CommandExit, ContainerEvent, Limitation};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::{Reason, Source};
@@ -9,7 +9,7 @@ use super::{World, task};
 use crate::Input;
 
 #[derive(Default)]
-struct Story {
+struct ExitScenario {
     killed: bool,
     limited: Option<Reason>,
     unknown: bool,
@@ -18,7 +18,7 @@ struct Story {
 
 /// Ends a task as `story` describes, and checks its terminal status. `expected` holds the state, source, reason,
 /// message and `[exit code, signal, oom]`, where -1 means unset.
-fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
+fn check(story: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
     if story.killed {
@@ -33,7 +33,8 @@ fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3]))
             limitation,
         }));
     }
-    let ending = if story.unknown { Ending::Unknown } else { Ending::Status(story.wait_status) };
+    let ending =
+        if story.unknown { CommandExit::Unknown } else { CommandExit::Status(story.wait_status) };
     world.handle(Input::Container(ContainerEvent::Exited { container, ending }));
     let status = world.latest("t");
     let termination = status.termination.unwrap_or_default();
@@ -52,18 +53,18 @@ fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3]))
 #[test]
 fn terminal_statuses_match_mesos() {
     use Source::{Agent, Executor};
-    let story = Story::default;
+    let story = ExitScenario::default;
     check(story(), ("TASK_FINISHED", Executor, None, "Command exited with status 0", [0, -1, -1]));
     check(
-        Story { wait_status: 3 << 8, ..story() },
+        ExitScenario { wait_status: 3 << 8, ..story() },
         ("TASK_FAILED", Executor, None, "Command exited with status 3", [3, -1, -1]),
     );
     check(
-        Story { wait_status: 9, ..story() },
+        ExitScenario { wait_status: 9, ..story() },
         ("TASK_FAILED", Executor, None, "Command terminated with signal Killed", [-1, 9, -1]),
     );
     check(
-        Story { wait_status: 11 | 0x80, ..story() },
+        ExitScenario { wait_status: 11 | 0x80, ..story() },
         (
             "TASK_FAILED",
             Executor,
@@ -73,15 +74,19 @@ fn terminal_statuses_match_mesos() {
         ),
     );
     check(
-        Story { killed: true, wait_status: 15, ..story() },
+        ExitScenario { killed: true, wait_status: 15, ..story() },
         ("TASK_KILLED", Executor, None, "Command terminated with signal Terminated", [-1, 15, -1]),
     );
     check(
-        Story { killed: true, wait_status: 0, ..story() },
+        ExitScenario { killed: true, wait_status: 0, ..story() },
         ("TASK_KILLED", Executor, None, "Command exited with status 0", [0, -1, -1]),
     );
     check(
-        Story { limited: Some(Reason::ContainerLimitationMemory), wait_status: 9, ..story() },
+        ExitScenario {
+            limited: Some(Reason::ContainerLimitationMemory),
+            wait_status: 9,
+            ..story()
+        },
         (
             "TASK_FAILED",
             Agent,
@@ -91,7 +96,7 @@ fn terminal_statuses_match_mesos() {
         ),
     );
     check(
-        Story { unknown: true, ..story() },
+        ExitScenario { unknown: true, ..story() },
         (
             "TASK_FAILED",
             Agent,

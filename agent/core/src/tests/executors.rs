@@ -11,7 +11,7 @@ mod memory;
 mod registration;
 mod restarts;
 
-use mezzo_agent_container::{ContainerEvent, Ending, LaunchStage, Limitation, Observed};
+use mezzo_agent_container::{CommandExit, ContainerEvent, LaunchStage, Limitation, ObservedState};
 use mezzo_proto::internal::v1::{
     ExecutorMessage, LaunchPosition, RunTask, RunTaskGroup, ShutdownExecutor, agent_to_master,
     master_to_agent,

@@ -33,7 +33,7 @@ fn progress_reports_do_not_pile_up() {
     );
     world.acknowledge("t");
     world.pulling(&container, "3 MB");
-    world.restart(config(), &[(&container, Observed::NotStarted)]);
+    world.restart(config(), &[(&container, ObservedState::NotStarted)]);
     let updates = &world.records.tasks[&("f".to_owned(), "t".to_owned())].updates;
     assert_eq!(updates[0].message(), "3 MB");
     assert_eq!(world.latest("t").reason(), v1::task_status::Reason::AgentRestarted);
@@ -45,7 +45,7 @@ fn statuses_name_the_image_after_a_restart() {
     let container = world.launched("t");
     let image = world.pulled(&container);
     world.started(&container);
-    let ended = Observed::Ended { ending: Ending::Status(0), limitation: None };
+    let ended = ObservedState::Ended { ending: CommandExit::Status(0), limitation: None };
     world.restart(config(), &[(&container, ended)]);
     let latest = world.latest("t");
     assert_eq!(latest.state(), v1::TaskState::TaskFinished);

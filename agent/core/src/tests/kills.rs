@@ -1,6 +1,6 @@
 //! Kills, framework removal, and the agent's departure.
 
-use mezzo_agent_container::Observed;
+use mezzo_agent_container::ObservedState;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::Reason;
@@ -225,7 +225,7 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     let mut world = World::registered();
     let container = world.running("t");
     world.handle(Input::Leave);
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(super::config(), &[(&container, alive)]);
     assert!(world.records.tasks.is_empty());
     assert!(
@@ -251,7 +251,7 @@ fn agent_killed_while_ending_tasks_recovers_them() {
     world.handle(Input::EndTasksAndLeave);
     let transcript = world.transcript();
     assert!(transcript.contains("signal 15") && !transcript.contains("unregister"), "{transcript}");
-    let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(super::config(), &[(&container, alive)]);
     assert_eq!((world.records.identity.is_some(), world.records.tasks.len()), (true, 1));
 

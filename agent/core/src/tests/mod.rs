@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mezzo_agent_container::{ContainerEvent, Ending, Observed};
+use mezzo_agent_container::{CommandExit, ContainerEvent, ObservedState};
 use mezzo_proto::internal::v1::{
     Acknowledge, AgentTask, AgentToMaster, KillTask, LaunchPosition, MasterToAgent, Registered,
     RunTask, ShutdownFramework, StatusUpdate, agent_to_master, master_to_agent,
@@ -39,7 +39,7 @@ pub(super) const TERM: u64 = 7;
 
 /// The checkpoint that a crash would leave behind.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Records {
+pub(super) struct FakeCheckpoint {
     pub identity: Option<AgentIdentity>,
     pub last_launch: LaunchPosition,
     pub tasks: BTreeMap<(String, String), TaskRecord>,
@@ -52,7 +52,7 @@ pub(super) struct Records {
     pub drain: Option<DrainRecord>,
 }
 
-impl Records {
+impl FakeCheckpoint {
     fn apply(&mut self, persist: &Persist) {
         for change in &persist.changes {
             match change.clone() {
@@ -124,7 +124,7 @@ impl Records {
 pub(super) struct World {
     pub core: Core,
     pub now: Now,
-    pub records: Records,
+    pub records: FakeCheckpoint,
     pub sequence: u64,
     /// Number of starts; each start uses a different seed for ids.
     pub starts: u64,
@@ -173,7 +173,7 @@ impl World {
         let mut world = World {
             core,
             now,
-            records: Records::default(),
+            records: FakeCheckpoint::default(),
             sequence: 0,
             starts: 1,
             effects: Vec::new(),
@@ -249,7 +249,7 @@ impl World {
     }
 
     pub fn exited(&mut self, container: &ContainerId, status: i32) {
-        let ending = Ending::Status(status);
+        let ending = CommandExit::Status(status);
         self.handle(Input::Container(ContainerEvent::Exited {
             container: container.clone(),
             ending,
@@ -310,7 +310,7 @@ impl World {
     }
 
     /// Crashes and restarts the agent.
-    pub fn restart(&mut self, config: Config, observed: &[(&ContainerId, Observed)]) {
+    pub fn restart(&mut self, config: Config, observed: &[(&ContainerId, ObservedState)]) {
         let observed = observed.iter().map(|(id, seen)| ((*id).clone(), seen.clone())).collect();
         let checkpoint = self.records.checkpoint();
         self.starts += 1;

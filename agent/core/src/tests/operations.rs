@@ -24,7 +24,7 @@ fn world() -> World {
     let mut world = World {
         core,
         now,
-        records: Records::default(),
+        records: FakeCheckpoint::default(),
         sequence: 0,
         starts: 1,
         effects: Vec::new(),

@@ -6,7 +6,7 @@ mod fake_executor;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_agent_container::{ContainerEvent, Ending, LaunchStage, Observed, Workload};
+use mezzo_agent_container::{CommandExit, ContainerEvent, LaunchStage, ObservedState, Workload};
 use mezzo_types::{ContainerId, IdSource};
 use proptest::prelude::*;
 
@@ -238,15 +238,16 @@ impl Scenario {
                     // A launch survives the agent's crash only if `mezzo-launcher` had already received it. The last
                     // character of the random container id serves as a coin toss, so that the test covers both cases.
                     Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
-                        Observed::Launching
+                        ObservedState::Launching
                     }
-                    Host::Launching => Observed::NotStarted,
+                    Host::Launching => ObservedState::NotStarted,
                     Host::Running => {
-                        Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None }
+                        ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None }
                     }
-                    Host::Ended(status) => {
-                        Observed::Ended { ending: Ending::Status(*status), limitation: None }
-                    }
+                    Host::Ended(status) => ObservedState::Ended {
+                        ending: CommandExit::Status(*status),
+                        limitation: None,
+                    },
                 };
                 (id.clone(), found)
             })

@@ -1,6 +1,6 @@
 //! Recovery from the checkpoint and the observed containers.
 
-use mezzo_agent_container::{Ending, Limitation, Observed};
+use mezzo_agent_container::{CommandExit, Limitation, ObservedState};
 use mezzo_proto::storage::v1::task_record;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
@@ -10,17 +10,17 @@ use mezzo_types::ContainerId;
 use super::{LINK, TERM, World, config, framework, task};
 use crate::{Config, Core, Effect, LinkId, ViewChange, Violation};
 
-fn alive() -> Observed {
-    Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None }
+fn alive() -> ObservedState {
+    ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None }
 }
 
-fn ended(status: i32) -> Observed {
-    Observed::Ended { ending: Ending::Status(status), limitation: None }
+fn ended(status: i32) -> ObservedState {
+    ObservedState::Ended { ending: CommandExit::Status(status), limitation: None }
 }
 
 /// Sets up a task with `before`, then restarts the agent, which finds the task's container in the state `found`.
 /// Asserts that the transcript of the effects equals `expected`.
-fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<Observed>, expected: &str) {
+fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<ObservedState>, expected: &str) {
     let mut world = World::registered();
     let container = before(&mut world);
     let found: Vec<_> = found.into_iter().map(|found| (&container, found)).collect();
@@ -62,13 +62,13 @@ fn distinguishes_interrupted_launch_from_completed_launch() {
     let launched = |world: &mut World| world.launched("t");
     check(launched, Some(alive()), "persist container with pid 42, t RUNNING [STARTING RUNNING]");
     check(launched, Some(ended(0)), "persist t ENDED [FINISHED]\ndestroy after 1");
-    for found in [None, Some(Observed::NotStarted)] {
+    for found in [None, Some(ObservedState::NotStarted)] {
         check(launched, found, "persist t ENDED [LOST]\ndestroy after 1");
     }
-    check(launched, Some(Observed::Launching), "");
+    check(launched, Some(ObservedState::Launching), "");
     check(
         launched,
-        Some(Observed::Failed { message: "no luck".into() }),
+        Some(ObservedState::Failed { message: "no luck".into() }),
         "persist t ENDED [FAILED]\ndestroy after 1",
     );
     let aware = |world: &mut World| {
@@ -141,7 +141,7 @@ fn kill_continues_after_restart() {
         container
     };
     check(stopped, None, "persist t ENDED [KILLED]\ndestroy after 1");
-    check(stopped, Some(Observed::Launching), "destroy after 0");
+    check(stopped, Some(ObservedState::Launching), "destroy after 0");
     check(stopped, Some(alive()), "persist container with pid 42, t KILLING []\ndestroy after 1");
 }
 
@@ -168,8 +168,8 @@ fn reports_limit_exceeded_while_agent_was_down() {
         message: "full".into(),
         resources: Vec::new(),
     });
-    let ending = Ending::Status(9);
-    world.restart(config(), &[(&container, Observed::Ended { ending, limitation })]);
+    let ending = CommandExit::Status(9);
+    world.restart(config(), &[(&container, ObservedState::Ended { ending, limitation })]);
     assert_eq!(world.latest("t").reason(), Reason::ContainerLimitationMemory);
 }
 

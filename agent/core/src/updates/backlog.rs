@@ -40,12 +40,12 @@ const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Updates {
-    streams: UpdateStreams<TaskKey, Pending>,
+    streams: UpdateStreams<TaskKey, PendingUpdate>,
     memory: FrameworkBudget,
 }
 
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingUpdate {
     status: Box<v1::TaskStatus>,
     /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
     after: Position,
@@ -161,7 +161,7 @@ impl Updates {
     ) -> bool {
         let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else { return false };
         let (terminal, bytes) = (is_terminal(status.state()), memory_of(&status));
-        let body = Pending { status: Box::new(status), after, number, bytes };
+        let body = PendingUpdate { status: Box::new(status), after, number, bytes };
         let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
             == Ok(PushOutcome::Queued);
         if queued {
@@ -208,7 +208,7 @@ impl Updates {
         let (number, bytes) = first.map_or((None, 0), |first| (first.number, first.bytes));
         let outcome = self.streams.acknowledge(now, key, Uuid16::from_slice(uuid)?).ok()?;
         if outcome != AcknowledgeOutcome::Duplicate {
-            self.memory.give_back(&key.0, bytes);
+            self.memory.release(&key.0, bytes);
             changes.extend(number.map(|number| delete_update(key, number)));
         }
         Some(outcome)
@@ -223,7 +223,7 @@ impl Updates {
             changes.extend(update.body.number.map(|number| delete_update(key, number)));
         }
         self.streams.forget(key);
-        self.memory.give_back(&key.0, bytes);
+        self.memory.release(&key.0, bytes);
         changes
     }
 
@@ -248,7 +248,7 @@ impl Updates {
     pub(crate) fn forward(&mut self, link: Option<LinkId>, tasks: &Tasks, output: &mut Output) {
         while let Some(StreamEffect::Send { stream, update }) = self.streams.poll_effect() {
             let Some(link) = link else { continue };
-            let Pending { status, after, .. } = update.body;
+            let PendingUpdate { status, after, .. } = update.body;
             let latest_state = tasks.get(&stream).and_then(Task::latest).unwrap_or(&status).state;
             let update = StatusUpdate {
                 framework_id: stream.0.to_string(),

@@ -10,14 +10,14 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::source::{LayerSource, Plan, Step};
+use super::source::{LayerSource, PullPlan, Step};
 use super::{Pull, PullError, Reporter};
 use crate::digest::Digest;
 use crate::image_config::LayerIds;
 use crate::local::{LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
-use crate::unpack::{Expected, UnpackLimits, check_cancelled, read_layer, unpack_guarded};
+use crate::unpack::{LayerExpectations, UnpackLimits, check_cancelled, read_layer, unpack_guarded};
 
 /// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
 const DOWNLOADS_MAX: usize = 4;
@@ -45,7 +45,7 @@ enum Input {
 }
 
 /// The work of unpacking one layer, which runs on a blocking thread.
-struct Unpacking {
+struct UnpackJob {
     store: Arc<ImageStore>,
     ids: LayerIds,
     lower: Vec<Arc<Layer>>,
@@ -56,7 +56,7 @@ struct Unpacking {
 impl<'a> Pipeline<'a> {
     /// Protects the download files of all layers from deletion right away. Otherwise another pull could delete a file
     /// that this pull is about to need.
-    pub(super) fn new(pull: &'a Pull, plan: &'a Plan, reporter: &'a Reporter) -> Pipeline<'a> {
+    pub(super) fn new(pull: &'a Pull, plan: &'a PullPlan, reporter: &'a Reporter) -> Pipeline<'a> {
         let input = |step: &Step| match &step.source {
             &LayerSource::Registry { origin, .. } => {
                 Input::Download { blob: pull.store.blob(origin), origin }
@@ -126,7 +126,7 @@ impl<'a> Pipeline<'a> {
         let allow_devices = self.pull.config.allow_devices;
         let mut layers = Vec::new();
         for (step, input) in fetched {
-            let unpacking = Unpacking {
+            let unpacking = UnpackJob {
                 store: self.pull.store.clone(),
                 ids: step.ids,
                 lower: layers.clone(),
@@ -148,7 +148,7 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-impl Unpacking {
+impl UnpackJob {
     async fn download(self, blob: Blob, origin: Origin) -> Result<Arc<Layer>, PullError> {
         let blob = blob.lock_owned().await;
         blocking(move || {
@@ -179,8 +179,9 @@ impl Unpacking {
     }
 
     fn run(&self, blob: impl Read + Send, digest: Option<Digest>) -> Result<Arc<Layer>, PullError> {
-        let Unpacking { store, ids, lower, limits, cancellation } = self;
-        let expected = Expected { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
+        let UnpackJob { store, ids, lower, limits, cancellation } = self;
+        let expected =
+            LayerExpectations { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
         let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
             // The layer is already stored, but came from another registry or archive. Read the blob anyway and verify

@@ -21,7 +21,7 @@ pub(super) enum Source {
 }
 
 /// The configuration and the list of layers of an image that is not stored yet.
-pub(super) struct Plan {
+pub(super) struct PullPlan {
     pub(super) config: ImageConfig,
     /// One step per layer, bottom first.
     pub(super) steps: Vec<Step>,
@@ -75,7 +75,7 @@ impl Source {
         }
     }
 
-    pub(super) async fn plan(self, config: &ImagesConfig) -> Result<Plan, PullError> {
+    pub(super) async fn plan(self, config: &ImagesConfig) -> Result<PullPlan, PullError> {
         let platform = Platform::linux(&config.architecture);
         let (document, sources) = match self {
             Source::Registry { repository, manifest } => {
@@ -95,7 +95,7 @@ impl Source {
         };
         let (config, ids) = ImageConfig::parse(&document, &platform, sources.len())?;
         let steps = ids.into_iter().zip(sources).map(|(ids, source)| Step { ids, source });
-        Ok(Plan { config, steps: steps.collect() })
+        Ok(PullPlan { config, steps: steps.collect() })
     }
 }
 
@@ -117,7 +117,7 @@ async fn select_manifest(
     Err(ManifestError::NESTED_TOO_DEEPLY.into())
 }
 
-impl Plan {
+impl PullPlan {
     pub(super) fn chain_ids(&self) -> Vec<Digest> {
         self.steps.iter().map(|step| step.ids.chain_id).collect()
     }

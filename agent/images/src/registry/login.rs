@@ -20,11 +20,11 @@ const TOKEN_RESPONSE_BYTES_MAX: u64 = 64 << 10;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) authorization: Option<HeaderValue>,
-    identity: Identity,
+    identity: LoginState,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
-enum Identity {
+enum LoginState {
     #[default]
     Anonymous,
     Authenticated,
@@ -45,9 +45,9 @@ impl Session {
     /// Returns the error to report when the registry denies a request of this session.
     pub(super) fn denial(&self) -> RegistryFault {
         match self.identity.clone() {
-            Identity::Anonymous => RegistryFault::LoginRequired,
-            Identity::Authenticated => RegistryFault::Denied,
-            Identity::Withheld { service } => RegistryFault::ForeignTokenService { service },
+            LoginState::Anonymous => RegistryFault::LoginRequired,
+            LoginState::Authenticated => RegistryFault::Denied,
+            LoginState::Withheld { service } => RegistryFault::ForeignTokenService { service },
         }
     }
 }
@@ -64,7 +64,7 @@ impl Endpoint {
                 return Err(RegistryFault::LoginRequired);
             };
             let authorization = Some(basic(&user, &password)?);
-            return Ok(Session { authorization, identity: Identity::Authenticated });
+            return Ok(Session { authorization, identity: LoginState::Authenticated });
         };
         let realm = Url::parse(&realm).ok().filter(|realm| is_as_secure(realm, unauthorized.url()));
         let realm = realm.ok_or(RegistryFault::Protocol(
@@ -72,9 +72,9 @@ impl Endpoint {
         ))?;
         let service_host = realm.host_str().unwrap_or_default();
         let (credentials, identity) = match credentials {
-            None => (None, Identity::Anonymous),
-            credentials if self.trusts(service_host) => (credentials, Identity::Authenticated),
-            Some(_) => (None, Identity::Withheld { service: quote([service_host]) }),
+            None => (None, LoginState::Anonymous),
+            credentials if self.trusts(service_host) => (credentials, LoginState::Authenticated),
+            Some(_) => (None, LoginState::Withheld { service: quote([service_host]) }),
         };
         let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.repository));
         let response = self.request_token(realm, service, &scope, credentials).await?;

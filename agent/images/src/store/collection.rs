@@ -15,7 +15,7 @@ use crate::sync::lock;
 
 /// The data that [`Images::prune`](crate::Images::prune) removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Pruned {
+pub struct PruneSummary {
     /// Number of images.
     pub images: usize,
     /// Approximate size of all removed layers, downloads and cached files.
@@ -31,8 +31,10 @@ impl ImageStore {
     /// Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         match self.free(|| Ok(self.missing_bytes(self.space()?, extra_bytes)), &[]) {
-            Ok(Pruned { images: 0, bytes: 0 }) => {}
-            Ok(Pruned { images, bytes }) => tracing::info!(images, bytes, "removed unused images"),
+            Ok(PruneSummary { images: 0, bytes: 0 }) => {}
+            Ok(PruneSummary { images, bytes }) => {
+                tracing::info!(images, bytes, "removed unused images")
+            }
             Err(error) => {
                 tracing::warn!(error = &error as &dyn Error, "could not remove unused images");
             }
@@ -55,7 +57,7 @@ impl ImageStore {
         headroom.saturating_add(extra_bytes).saturating_sub(space.available)
     }
 
-    pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<Pruned, StoreError> {
+    pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
         self.free(|| Ok(u64::MAX), excluded)
     }
 
@@ -95,7 +97,7 @@ impl ImageStore {
         &self,
         missing_bytes: impl Fn() -> Result<u64, StoreError>,
         excluded: &[Reference],
-    ) -> Result<Pruned, StoreError> {
+    ) -> Result<PruneSummary, StoreError> {
         let _collecting = lock(&self.collecting);
         let is_short = missing_bytes()? > 0;
         let mut removal = Removal::new(self);
@@ -107,6 +109,6 @@ impl ImageStore {
         removal.largest_in_memory(excluded);
         removal.least_recently_used(missing_bytes, excluded);
         let removed = removal.finish()?;
-        Ok(Pruned { images: removed.images, bytes: leftovers.bytes + removed.bytes })
+        Ok(PruneSummary { images: removed.images, bytes: leftovers.bytes + removed.bytes })
     }
 }

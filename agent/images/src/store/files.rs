@@ -9,7 +9,7 @@ use std::time::Duration;
 use mezzo_store::Batch;
 
 use super::index::{FileEntry, is_leased, now_micros};
-use super::paths::Partial;
+use super::paths::TemporaryPath;
 use super::records::{FILES, FileRecord, encode};
 use super::{CacheError, ImageStore, StoreError};
 use crate::digest::Digest;
@@ -20,10 +20,10 @@ const CANCEL_CHECK: Duration = Duration::from_millis(250);
 
 /// A complete file in the cache. Garbage collection keeps it while this value or a clone exists.
 #[derive(Debug, Clone)]
-pub struct CachedFile(Arc<Stored>);
+pub struct CachedFile(Arc<StoredFile>);
 
 #[derive(Debug)]
-struct Stored {
+struct StoredFile {
     number: u64,
     path: PathBuf,
     size_bytes: u64,
@@ -31,7 +31,7 @@ struct Stored {
 
 impl CachedFile {
     pub(super) fn new(number: u64, path: PathBuf, size_bytes: u64) -> CachedFile {
-        CachedFile(Arc::new(Stored { number, path, size_bytes }))
+        CachedFile(Arc::new(StoredFile { number, path, size_bytes }))
     }
 
     /// Opens the file for reading, at its start.
@@ -58,12 +58,12 @@ impl CachedFile {
 
 /// A guard that lets only one caller write the cached file of a key. Dropping it wakes the callers that wait for
 /// the key.
-struct Filling<'a> {
+struct WriteGuard<'a> {
     store: &'a ImageStore,
     key: Digest,
 }
 
-impl Drop for Filling<'_> {
+impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
         self.store.index().filling.remove(&self.key);
         self.store.filled.notify_all();
@@ -85,7 +85,7 @@ impl ImageStore {
                 return Ok(self.use_file(key, entry)?);
             }
             if index.filling.insert(key) {
-                break Filling { store: self, key };
+                break WriteGuard { store: self, key };
             }
             drop(
                 self.filled
@@ -113,7 +113,7 @@ impl ImageStore {
     ) -> Result<CachedFile, CacheError<E>> {
         let number = self.file_numbers.next();
         let path = self.paths.file(number);
-        let partial = Partial::of(&path);
+        let partial = TemporaryPath::of(&path);
         let file =
             File::create_new(&partial.path).map_err(StoreError::io("create", &partial.path))?;
         fill(&file).map_err(CacheError::Fill)?;
@@ -127,7 +127,7 @@ impl ImageStore {
 
     fn use_file(&self, key: Digest, entry: &mut FileEntry) -> Result<CachedFile, StoreError> {
         entry.last_used_micros = now_micros();
-        let Stored { number, size_bytes, .. } = *entry.file.0;
+        let StoredFile { number, size_bytes, .. } = *entry.file.0;
         let record = FileRecord { number, size_bytes, last_used_micros: entry.last_used_micros };
         self.records.write(Batch::new().put(FILES, key.to_string(), encode(&record)))?;
         Ok(entry.file.clone())

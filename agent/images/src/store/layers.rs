@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::blobs::Origin;
 use super::index::{LayerEntry, now_micros, remember};
-use super::paths::{Partial, delete};
+use super::paths::{TemporaryPath, delete};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
 
@@ -56,7 +56,7 @@ impl ImageStore {
     ) -> Result<Arc<Layer>, E> {
         let number = self.layer_numbers.next();
         let path = self.paths.layer(number);
-        let partial = Partial::of(&path);
+        let partial = TemporaryPath::of(&path);
         fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;
         tracing::debug!(number, "unpacking an image layer");
         let size_bytes = unpack(&partial.path)?;

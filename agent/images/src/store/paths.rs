@@ -67,19 +67,19 @@ impl Paths {
 }
 
 /// A layer or file under a temporary name, because it is being written or deleted. Dropping this value deletes it.
-pub(super) struct Partial {
+pub(super) struct TemporaryPath {
     pub(super) path: PathBuf,
 }
 
-impl Partial {
+impl TemporaryPath {
     /// Returns the temporary path (`*.partial`) for the file or layer whose final path is `complete`.
-    pub(super) fn of(complete: &Path) -> Partial {
-        Partial { path: complete.with_extension("partial") }
+    pub(super) fn of(complete: &Path) -> TemporaryPath {
+        TemporaryPath { path: complete.with_extension("partial") }
     }
 
     /// Renames the file or layer at `complete` to its temporary name, in preparation for deleting it.
-    pub(super) fn retire(complete: &Path) -> Result<Partial, StoreError> {
-        let partial = Partial::of(complete);
+    pub(super) fn retire(complete: &Path) -> Result<TemporaryPath, StoreError> {
+        let partial = TemporaryPath::of(complete);
         match fs::rename(complete, &partial.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(partial),
             moved => moved.map(|()| partial).map_err(StoreError::io("rename", complete)),
@@ -91,7 +91,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for TemporaryPath {
     fn drop(&mut self) {
         delete(&self.path);
     }

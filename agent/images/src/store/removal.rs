@@ -9,9 +9,9 @@ use mezzo_store::Batch;
 
 use super::blobs::Origin;
 use super::index::{ImageEntry, Index, is_leased, now_micros};
-use super::paths::{Partial, Paths, delete, sync_directory};
+use super::paths::{Paths, TemporaryPath, delete, sync_directory};
 use super::records::{FILES, IMAGES, LAYERS, USES};
-use super::{ImageStore, Pruned, StoreError};
+use super::{ImageStore, PruneSummary, StoreError};
 use crate::digest::Digest;
 use crate::image::ImageKey;
 use crate::reference::Reference;
@@ -44,7 +44,7 @@ pub(super) struct Removal<'a> {
     layers: Vec<PathBuf>,
     blobs: Vec<PathBuf>,
     files: Vec<PathBuf>,
-    removed: Pruned,
+    removed: PruneSummary,
 }
 
 impl Removal<'_> {
@@ -56,7 +56,7 @@ impl Removal<'_> {
             layers: Vec::new(),
             blobs: Vec::new(),
             files: Vec::new(),
-            removed: Pruned::default(),
+            removed: PruneSummary::default(),
         }
     }
 
@@ -181,7 +181,7 @@ impl Removal<'_> {
     }
 
     /// Completes the removal: deletes the entries' database records, unlocks the index, and then deletes their files.
-    pub(super) fn finish(self) -> Result<Pruned, StoreError> {
+    pub(super) fn finish(self) -> Result<PruneSummary, StoreError> {
         let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
         drop(index);
@@ -200,7 +200,7 @@ fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
     if layers.is_empty() {
         return Ok(());
     }
-    let retired = Vec::from_iter(layers.iter().map(|layer| Partial::retire(layer)));
+    let retired = Vec::from_iter(layers.iter().map(|layer| TemporaryPath::retire(layer)));
     sync_directory(&paths.layers)?;
     tracing::debug!(layers = layers.len(), "deleting unused image layers");
     retired.into_iter().try_for_each(|partial| partial.map(drop))

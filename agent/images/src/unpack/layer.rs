@@ -17,7 +17,7 @@ use super::attributes::{Attributes, clear_xattrs};
 use super::directory::{Directory, Root};
 use super::error::{Fault, UnpackError};
 use super::merged_view::MergedView;
-use super::path::{Walk, clean, is_too_long};
+use super::path::{PathResolver, clean, is_too_long};
 use super::sparse::Extent;
 use super::tar_reader::{Entry, Kind};
 use super::whiteouts::{Marker, WHITEOUT_DEVICE, is_whiteout};
@@ -149,7 +149,7 @@ impl<'a> LayerWriter<'a> {
     /// omits. A created directory copies the attributes of the same directory in the lower layers, because overlayfs
     /// shows only the attributes of the topmost directory.
     fn create_parents(&mut self, path: &Path) -> Result<Directory, Fault> {
-        let mut walk = Walk::new(path);
+        let mut walk = PathResolver::new(path);
         while walk.advance()? {
             let path = walk.current();
             let location = self.root.location.join(path);

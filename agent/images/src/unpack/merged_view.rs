@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-use super::path::{self, Walk};
+use super::path::{self, PathResolver};
 use super::whiteouts::{is_opaque, is_whiteout};
 
 /// A stack of layer directories, bottom first.
@@ -39,7 +39,7 @@ impl MergedView {
 
     /// Looks up a path and follows all its links inside the view.
     pub(super) fn resolve(&self, path: &Path) -> io::Result<Option<Node<'_>>> {
-        let mut walk = Walk::new(path);
+        let mut walk = PathResolver::new(path);
         let mut node = self.lookup(Path::new(""))?;
         while walk.advance()? {
             let path = walk.current();

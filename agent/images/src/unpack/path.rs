@@ -49,8 +49,8 @@ pub(super) fn open(root: impl AsFd, path: &Path, flags: OFlags) -> Result<OwnedF
 }
 
 /// Converts a path to a canonical path, component by component. The caller looks at each component, and calls
-/// [`Walk::follow`] if it is a link.
-pub(super) struct Walk {
+/// [`PathResolver::follow`] if it is a link.
+pub(super) struct PathResolver {
     current: PathBuf,
     /// The remaining components, last first.
     remaining: Vec<OsString>,
@@ -58,9 +58,10 @@ pub(super) struct Walk {
     names: usize,
 }
 
-impl Walk {
-    pub(super) fn new(path: &Path) -> Walk {
-        let mut walk = Walk { current: PathBuf::new(), remaining: Vec::new(), links: 0, names: 0 };
+impl PathResolver {
+    pub(super) fn new(path: &Path) -> PathResolver {
+        let mut walk =
+            PathResolver { current: PathBuf::new(), remaining: Vec::new(), links: 0, names: 0 };
         walk.prepend(path);
         walk
     }

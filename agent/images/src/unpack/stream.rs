@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 16;
 
 /// The digests and the size limit against which a layer is verified while it is read.
-pub(crate) struct Expected {
+pub(crate) struct LayerExpectations {
     /// Digest of the compressed blob; `None` if it is unknown or has already been verified.
     pub(crate) blob: Option<Digest>,
     pub(crate) diff_id: Digest,
@@ -30,7 +30,7 @@ pub(crate) struct Expected {
 /// Passes the uncompressed content of `blob` to `consume`. Returns the result only if all digests match.
 pub(crate) fn read_layer<T>(
     blob: impl Read + Send,
-    expected: &Expected,
+    expected: &LayerExpectations,
     cancellation: &CancellationToken,
     consume: impl FnOnce(&mut dyn BufRead) -> Result<T, UnpackError>,
 ) -> Result<T, UnpackError> {
@@ -57,7 +57,7 @@ pub(crate) fn read_layer<T>(
 
 fn decompress(
     blob: impl Read,
-    expected: &Expected,
+    expected: &LayerExpectations,
     cancellation: &CancellationToken,
     chunks: &SyncSender<Vec<u8>>,
 ) -> Result<(), UnpackError> {

@@ -15,18 +15,18 @@ use crate::support::registry::Registry;
 use crate::support::{Agent, Random, assert_fails, request, until};
 
 /// A registry with an image of one layer, which contains the file `data`.
-struct Scene {
+struct RegistryFixture {
     registry: Registry,
     image: TestImage,
     reference: String,
     data: Vec<u8>,
 }
 
-impl Scene {
-    fn new() -> Scene {
+impl RegistryFixture {
+    fn new() -> RegistryFixture {
         let (registry, data) = (Registry::start(), Random(1).bytes(100_000));
         let image = TestImage::of_files(&[("data", &data)]);
-        Scene { reference: registry.push("app", &image), registry, image, data }
+        RegistryFixture { reference: registry.push("app", &image), registry, image, data }
     }
 
     /// Changes the responses for the layer. `change` also receives the number of earlier responses.
@@ -72,7 +72,7 @@ fn partial_blob(agent: &Agent) -> PathBuf {
 
 #[tokio::test]
 async fn cancelled_pull_stops_and_resumes_after_a_restart() {
-    let (mut agent, scene) = (Agent::new(), Scene::new());
+    let (mut agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.abandon_pull(&agent).await;
     agent.restart();
     scene.assert_pulls(&agent).await;
@@ -81,7 +81,7 @@ async fn cancelled_pull_stops_and_resumes_after_a_restart() {
 
 #[tokio::test]
 async fn damaged_partial_download_starts_again() {
-    let (mut agent, scene) = (Agent::new(), Scene::new());
+    let (mut agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.abandon_pull(&agent).await;
     fs::write(partial_blob(&agent), [0; 30_000]).unwrap();
     agent.restart();
@@ -91,7 +91,7 @@ async fn damaged_partial_download_starts_again() {
 #[tokio::test]
 async fn download_starts_again_if_the_registry_cannot_resume() {
     for status in [200, 206, 416] {
-        let (agent, scene) = (Agent::new(), Scene::new());
+        let (agent, scene) = (Agent::new(), RegistryFixture::new());
         scene.abandon_pull(&agent).await;
         let blob = scene.image.blobs[&scene.image.layer_digest(0)].clone();
         scene.on_layer(move |count, response| match count {
@@ -104,7 +104,7 @@ async fn download_starts_again_if_the_registry_cannot_resume() {
 
 #[tokio::test]
 async fn prune_reclaims_an_abandoned_download() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.abandon_pull(&agent).await;
     until(|| agent.images.prune(&[]).unwrap().bytes == 30_000).await;
     agent.assert_empty();
@@ -112,7 +112,7 @@ async fn prune_reclaims_an_abandoned_download() {
 
 #[tokio::test]
 async fn download_survives_more_interruptions_than_it_has_retries() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.on_layer(|_, response| response.deliver(Delivery::Cut(10_000)));
     scene.assert_pulls(&agent).await;
     assert_eq!(scene.ranges(), Vec::from_iter((1..=10).map(|n| format!("bytes={n}0000-"))));
@@ -121,7 +121,7 @@ async fn download_survives_more_interruptions_than_it_has_retries() {
 #[tokio::test]
 async fn slow_download_may_outlast_the_stall_timeout() {
     let agent = Agent::with(|config| config.stall_timeout = Duration::from_secs(2));
-    let scene = Scene::new();
+    let scene = RegistryFixture::new();
     scene.on_layer(|_, response| response.deliver(Delivery::Slow(30, Duration::from_millis(100))));
     scene.assert_pulls(&agent).await;
     assert_eq!(scene.ranges(), [""; 0]);
@@ -130,7 +130,7 @@ async fn slow_download_may_outlast_the_stall_timeout() {
 #[tokio::test]
 async fn stalled_download_reports_its_retries_and_then_fails() {
     let agent = Agent::with(|config| config.stall_timeout = Duration::from_millis(300));
-    let scene = Scene::new();
+    let scene = RegistryFixture::new();
     scene.on_layer(|_, response| response.deliver(Delivery::Stall(0)));
     let (sender, mut progress) = watch::channel(Progress::default());
     let pull = agent.send(PullRequest { progress: Some(sender), ..request(&scene.reference) });
@@ -144,7 +144,7 @@ async fn stalled_download_reports_its_retries_and_then_fails() {
 
 #[tokio::test]
 async fn retries_while_the_registry_is_overloaded() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.on_layer(|count, response| match count {
         0 => Response::new(503, ""),
         1 => Response::new(429, ""),
@@ -155,9 +155,9 @@ async fn retries_while_the_registry_is_overloaded() {
 
 #[tokio::test]
 async fn cached_image_outlives_its_registry() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     scene.assert_pulls(&agent).await;
-    let Scene { registry, reference, .. } = scene;
+    let RegistryFixture { registry, reference, .. } = scene;
     drop(registry);
     agent.pull(&reference).await.unwrap();
     let forced = PullRequest { always_pull: true, ..request(&reference) };
@@ -169,7 +169,7 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
     let changes: [fn(&mut Vec<u8>); 3] =
         [|body| body[5000] ^= 1, |body| body.truncate(5000), |body| body.resize(1 << 20, 0)];
     for change in changes {
-        let (agent, scene) = (Agent::new(), Scene::new());
+        let (agent, scene) = (Agent::new(), RegistryFixture::new());
         scene.on_layer(move |_, mut response| {
             change(&mut response.body);
             response
@@ -181,7 +181,7 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
 
 #[tokio::test]
 async fn refuses_wrong_manifests_without_quoting_them() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     let pinned = format!("{}@{}", scene.reference, digest("other"));
     let internal = r#"{"schemaVersion": "internal secret"}"#;
     for (reference, status, body, expected) in [
@@ -200,7 +200,7 @@ async fn refuses_wrong_manifests_without_quoting_them() {
 
 #[tokio::test]
 async fn refuses_endless_and_invalid_redirects() {
-    let (agent, scene) = (Agent::new(), Scene::new());
+    let (agent, scene) = (Agent::new(), RegistryFixture::new());
     for (location, expected) in
         [("?again", "more than 10 times"), ("file:///etc/passwd", "invalid")]
     {

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use image::TestImage;
 
 /// Time after which a test gives up on a condition.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store in a temporary directory, which also holds the test's other files.
 pub struct Agent {
@@ -63,7 +63,7 @@ impl Agent {
     }
 
     pub async fn send(&self, request: PullRequest) -> Result<Image, String> {
-        let result = tokio::time::timeout(PATIENCE, self.images.pull(request)).await;
+        let result = tokio::time::timeout(WAIT_TIMEOUT, self.images.pull(request)).await;
         result.expect("the pull hangs").map_err(|error| describe(&error))
     }
 
@@ -152,7 +152,7 @@ pub fn run(command: &mut Command) -> Vec<u8> {
 pub async fn until(mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "the condition never became true");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "the condition never became true");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -11,22 +11,22 @@ use crate::support::tree::snapshot;
 use crate::support::{Agent, assert_fails, docker_config, request};
 
 /// A registry whose repository `private` only Alice may read.
-struct Scene {
+struct TenantFixture {
     agent: Agent,
     registry: Registry,
     private: TestImage,
     reference: String,
 }
 
-impl Scene {
-    fn new() -> Scene {
+impl TenantFixture {
+    fn new() -> TenantFixture {
         let registry = Registry::start();
         let private = TestImage::of_files(&[("key", b"private"), ("more", b"")]);
         registry.filter(|request, response| match request.target.contains("/private/") {
             true => only_for_alice(request, response),
             false => response,
         });
-        Scene {
+        TenantFixture {
             agent: Agent::new(),
             reference: registry.push("private", &private),
             registry,
@@ -56,7 +56,7 @@ impl Scene {
 
 #[tokio::test]
 async fn cache_serves_a_private_image_only_for_the_same_credentials() {
-    let mut scene = Scene::new();
+    let mut scene = TenantFixture::new();
     let (alice, mallory) = tokio::join!(scene.pull_as("alice"), scene.pull_as("mallory"));
     assert_fails(mallory, "denied access");
     let pinned = format!("{}@{}", scene.reference, alice.unwrap().digest());
@@ -76,7 +76,7 @@ async fn cache_serves_a_private_image_only_for_the_same_credentials() {
 
 #[tokio::test]
 async fn stores_no_credentials() {
-    let scene = Scene::new();
+    let scene = TenantFixture::new();
     scene.pull_as("alice").await.unwrap();
     let store = &scene.agent.config.directory;
     for content in snapshot(store).keys().flat_map(|path| fs::read(store.join(path))) {
@@ -86,9 +86,9 @@ async fn stores_no_credentials() {
 
 #[tokio::test]
 async fn claiming_the_digests_of_a_private_layer_does_not_reveal_it() {
-    let scene = Scene::new();
+    let scene = TenantFixture::new();
     let _private = scene.pull_as("alice").await.unwrap();
-    let Scene { agent, registry, .. } = &scene;
+    let TenantFixture { agent, registry, .. } = &scene;
 
     let hostile = Registry::start();
     hostile.filter(|request, response| match request.method.as_str() {
@@ -110,7 +110,7 @@ async fn claiming_the_digests_of_a_private_layer_does_not_reveal_it() {
 
 #[tokio::test]
 async fn preimage_of_a_chain_id_does_not_reveal_its_layer() {
-    let scene = Scene::new();
+    let scene = TenantFixture::new();
     let _private = scene.pull_as("alice").await.unwrap();
     let [bottom, top] = [0, 1].map(|layer| scene.private.layer_digest(layer));
     let hashed_bottom = digest(format!("sha256:{} {bottom}", "0".repeat(64)));
@@ -122,7 +122,7 @@ async fn preimage_of_a_chain_id_does_not_reveal_its_layer() {
 
 #[tokio::test]
 async fn another_registry_cannot_finish_a_private_download() {
-    let (scene, hostile) = (Scene::new(), Registry::start());
+    let (scene, hostile) = (TenantFixture::new(), Registry::start());
     let layer = scene.private.layer_digest(0);
     scene.registry.filter(move |request, response| match request.header("range") {
         _ if !request.gets(&layer) => response,
@@ -138,7 +138,7 @@ async fn another_registry_cannot_finish_a_private_download() {
 
 #[tokio::test]
 async fn forged_layer_does_not_poison_the_cache() {
-    let (scene, hostile) = (Scene::new(), Registry::start());
+    let (scene, hostile) = (TenantFixture::new(), Registry::start());
     let forgery = hostile.push("app", &scene.forgery());
     assert_fails(scene.agent.pull(&forgery).await, "does not match its digest");
     scene.agent.assert_empty();
@@ -147,7 +147,7 @@ async fn forged_layer_does_not_poison_the_cache() {
 
 #[tokio::test]
 async fn sources_that_deliver_the_same_content_share_its_layers() {
-    let (scene, other) = (Scene::new(), Registry::start());
+    let (scene, other) = (TenantFixture::new(), Registry::start());
     let private = scene.pull_as("alice").await.unwrap();
     let copy = scene.agent.pull(&other.push("copy", &scene.private)).await.unwrap();
     assert_eq!(copy.layers(), private.layers());

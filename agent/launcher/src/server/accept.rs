@@ -95,7 +95,7 @@ impl Server {
     /// a request right after connecting. Returns whether a connection was closed.
     fn evict_idle(&mut self) -> bool {
         let mut silent = self.sources.iter().filter(|(_, source)| {
-            matches!(source, Source::Connection(connection) if !connection.has_asked())
+            matches!(source, Source::Connection(connection) if !connection.has_sent_request())
         });
         let oldest = silent.next().map(|(token, _)| *token);
         if let Some(token) = oldest {

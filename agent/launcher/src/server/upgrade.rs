@@ -20,7 +20,7 @@ use nix::sys::epoll::{EpollEvent, EpollFlags};
 use nix::unistd::execveat;
 use prost::Message;
 
-use super::{Answer, ChildContext, Endpoint, FIRST_SOURCE, Server, Source, Watch, failed};
+use super::{CallReply, ChildContext, Endpoint, FIRST_SOURCE, Server, Source, Watch, failed};
 use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
@@ -30,10 +30,10 @@ use crate::log::log_line;
 use crate::rate_limited_log::RateLimitedLog;
 use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, parse_formats};
 use crate::table::{LiveEntry, Table};
-use crate::wire::{Body, Done, Record, RefusalCode, Refused};
+use crate::wire::{Body, Done, ErrorReply, Record, RefusalCode};
 
 /// Descriptors that were inherited across exec, by number.
-type Inherited = BTreeMap<RawFd, OwnedFd>;
+type InheritedFds = BTreeMap<RawFd, OwnedFd>;
 
 /// The connection and request that asked for the upgrade.
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +49,8 @@ impl Server {
         requester: u64,
         sequence: u64,
         descriptors: Vec<OwnedFd>,
-    ) -> Answer {
-        let refuse = |message: &str| Answer::from((RefusalCode::Invalid, message.to_owned()));
+    ) -> CallReply {
+        let refuse = |message: &str| CallReply::from((RefusalCode::Invalid, message.to_owned()));
         let [program] = descriptors.as_slice() else {
             return refuse(
                 "an upgrade request must carry exactly one file descriptor, that of the new binary",
@@ -60,7 +60,7 @@ impl Server {
             return refuse("the launcher is shutting down");
         }
         log_line(format_args!("upgrading in place"));
-        let Err(error) = self.give_over(requester, sequence, program.as_fd());
+        let Err(error) = self.exec_new_binary(requester, sequence, program.as_fd());
         let errno = error
             .raw_os_error()
             .map_or(nix::errno::Errno::UnknownErrno, nix::errno::Errno::from_raw);
@@ -68,7 +68,7 @@ impl Server {
         failed(errno, "execute the new launcher".to_owned())
     }
 
-    fn give_over(
+    fn exec_new_binary(
         &self,
         requester: u64,
         sequence: u64,
@@ -150,7 +150,7 @@ impl Server {
         socket: PathBuf,
         init: OwnedFd,
         state: &[u8],
-        inherited: &mut Inherited,
+        inherited: &mut InheritedFds,
     ) -> Result<(Server, Requester), String> {
         let envelope = Envelope::decode(state).map_err(|error| error.to_string())?;
         let formats = parse_formats(formats_line()).unwrap_or(FORMAT..=FORMAT);
@@ -186,7 +186,7 @@ impl Server {
                     "the new launcher binary could not resume from the saved state: {reason}"
                 );
                 let code = RefusalCode::Failed.into();
-                let refused = Refused { sequence, code, errno: 0, message, unsupported: 0 };
+                let refused = ErrorReply { sequence, code, errno: 0, message, unsupported: 0 };
                 self.send(token, Body::Refused(refused));
             }
         }
@@ -199,7 +199,7 @@ impl Server {
         socket: PathBuf,
         init: OwnedFd,
         state: State,
-        inherited: &mut Inherited,
+        inherited: &mut InheritedFds,
     ) -> Result<Server, String> {
         let live = state.live.iter().map(|live| container_of(live.record.clone()));
         let live = live.collect::<Option<Vec<_>>>().ok_or(
@@ -304,7 +304,7 @@ pub(crate) fn roll_back(
     socket: &Path,
     state: &[u8],
     memfd: File,
-    inherited: Inherited,
+    inherited: InheritedFds,
     reason: &str,
 ) -> io::Result<Infallible> {
     let envelope = Envelope::decode(state).map_err(io::Error::other)?;

@@ -12,7 +12,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::PidFd;
 use nix::libc::{EACCES, ENOENT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1};
 
-use crate::fixture::{Fixture, PATIENCE, Setup, line};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, line};
 
 #[test]
 fn statuses_are_exact_in_event_list_and_file() {
@@ -110,7 +110,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     assert_eq!(line(&mut output), "ready");
     fixture.client().signal("stubborn", SIGTERM).expect("signal");
     let exit_file = File::open(Setup::exit_path(&fixture, "stubborn")).expect("exit file");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while read_exit_file(&exit_file).expect("read").is_none() {
         assert!(Instant::now() < deadline, "the shell should have ended");
         std::thread::sleep(Duration::from_millis(5));
@@ -148,7 +148,7 @@ fn output_of_a_killed_container_is_not_lost() {
     let init = PidFd::open(pid).expect("process");
     init.signal(SIGSTOP).expect("signal");
     fs::write(fixture.path("go"), "").expect("file");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !fixture.path("written").exists() {
         assert!(Instant::now() < deadline, "the command should have written");
         std::thread::sleep(Duration::from_millis(5));

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 
 use mezzo_agent_launcher::{
-    CheckReport, ClientError, CommandContext, Enter, RefusalCode, RunAs, Step, check_socket,
+    CheckReport, ClientError, CommandContext, EnterSpec, RefusalCode, RunAs, Step, check_socket,
 };
 use mezzo_agent_sys::PidFd;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -14,37 +14,38 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{MsgFlags, recv};
 use nix::unistd::Pid;
 
-use crate::fixture::{Fixture, PATIENCE, Setup, children, line, without};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, line, without};
 
 /// A command that entered a container.
-pub struct Entered {
+pub struct EnteredCommand {
     socket: Option<OwnedFd>,
 }
 
-impl Entered {
+impl EnteredCommand {
     /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
-    pub fn run(fixture: &Fixture, pid: i32, script: &str) -> Entered {
-        Entered::with(fixture, pid, |enter| enter.arguments.push(script.into())).expect("entered")
+    pub fn run(fixture: &Fixture, pid: i32, script: &str) -> EnteredCommand {
+        EnteredCommand::with(fixture, pid, |enter| enter.arguments.push(script.into()))
+            .expect("entered")
     }
 
     fn with(
         fixture: &Fixture,
         pid: i32,
-        change: impl FnOnce(&mut Enter<'_>),
-    ) -> Result<Entered, ClientError> {
+        change: impl FnOnce(&mut EnterSpec<'_>),
+    ) -> Result<EnteredCommand, ClientError> {
         let pidfd = PidFd::open(pid).expect("it runs");
-        Entered::within(fixture, pidfd.as_fd(), &[], change)
+        EnteredCommand::within(fixture, pidfd.as_fd(), &[], change)
     }
 
     fn within(
         fixture: &Fixture,
         pidfd: BorrowedFd<'_>,
         cgroup_procs: &[BorrowedFd<'_>],
-        change: impl FnOnce(&mut Enter<'_>),
-    ) -> Result<Entered, ClientError> {
+        change: impl FnOnce(&mut EnterSpec<'_>),
+    ) -> Result<EnteredCommand, ClientError> {
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         let (socket, report) = check_socket().expect("socket");
-        let mut enter = Enter {
+        let mut enter = EnterSpec {
             program: "sh".into(),
             arguments: vec!["sh".into(), "-c".into()],
             environment: vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into(), "WHO=me".into()],
@@ -58,16 +59,16 @@ impl Entered {
         };
         change(&mut enter);
         fixture.client().enter(&enter)?;
-        Ok(Entered { socket: Some(socket) })
+        Ok(EnteredCommand { socket: Some(socket) })
     }
 
     /// Returns the next report about the command, or `None` once the report socket is closed.
     fn next(&self) -> Option<CheckReport> {
         let socket = self.socket.as_ref().expect("open");
         let mut packet = [0; CheckReport::SIZE];
-        let patience = PollTimeout::try_from(PATIENCE).expect("in range");
+        let timeout = PollTimeout::try_from(WAIT_TIMEOUT).expect("in range");
         let mut ready = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
-        assert_eq!(poll(&mut ready, patience).expect("poll"), 1, "a report in time");
+        assert_eq!(poll(&mut ready, timeout).expect("poll"), 1, "a report in time");
         match recv(socket.as_raw_fd(), &mut packet, MsgFlags::empty()) {
             Ok(length) => packet.get(..length).and_then(CheckReport::parse),
             Err(errno) => panic!("{errno}"),
@@ -121,7 +122,7 @@ fn runs_in_namespaces_of_container() {
     let script = "id -u; id -G; pwd; umask; uname -n; echo $WHO $HOME; cat /proc/1/comm; \
                   pgrep -x sleep; env | grep -c .; ls /proc/self/fd | tr '\\n' ' '; echo; \
                   grep -E '^(Sig(Blk|Ign)|CapEff)' /proc/self/status | tr -d '\\n\\t'; exit 5";
-    let status = Entered::run(&fixture, pid, script).expect_ended();
+    let status = EnteredCommand::run(&fixture, pid, script).expect_ended();
     assert_eq!(status, 5 << 8);
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
@@ -139,7 +140,7 @@ fn runs_in_namespaces_of_container() {
     );
     // The command shares every namespace with the container.
     for kind in ["pid", "mnt", "ipc", "uts", "net", "cgroup"] {
-        let status = Entered::run(
+        let status = EnteredCommand::run(
             &fixture,
             pid,
             &format!("test $(readlink /proc/self/ns/{kind}) = $(readlink /proc/2/ns/{kind})"),
@@ -153,7 +154,10 @@ fn command_gets_oom_score_of_container() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     fs::write(format!("/proc/{pid}/oom_score_adj"), "987").expect("score");
-    assert_eq!(Entered::run(&fixture, pid, "cat /proc/self/oom_score_adj").expect_ended(), 0);
+    assert_eq!(
+        EnteredCommand::run(&fixture, pid, "cat /proc/self/oom_score_adj").expect_ended(),
+        0
+    );
     assert_eq!(output(&fixture), "987\n");
 }
 
@@ -161,7 +165,7 @@ fn command_gets_oom_score_of_container() {
 fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Entered::with(&fixture, pid, |enter| {
+    let beside = EnteredCommand::with(&fixture, pid, |enter| {
         let root = CommandContext { uid: 0, capabilities: 1 << 5, ..CommandContext::default() };
         enter.run_as = RunAs::Context(root);
         enter.arguments.push("grep CapEff /proc/self/status >&2".into());
@@ -182,7 +186,7 @@ fn runs_as_the_container_was_launched() {
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
     let enter = |id: &str| {
-        Entered::with(&fixture, pid, |enter| {
+        EnteredCommand::with(&fixture, pid, |enter| {
             enter.run_as = RunAs::Container(id.to_owned());
             enter.environment.remove(0);
             let script = "id -u; id -G; echo $A $WHO; grep Seccomp: /proc/self/status";
@@ -207,17 +211,19 @@ fn runs_as_the_container_was_launched() {
 fn reports_command_that_cannot_run() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let missing = Entered::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
+    let missing =
+        EnteredCommand::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
     match missing.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Exec),
         other => panic!("{other:?}"),
     }
-    let nowhere = Entered::with(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
+    let nowhere =
+        EnteredCommand::with(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
     match nowhere.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Directory),
         other => panic!("{other:?}"),
     }
-    let bad = Entered::with(&fixture, pid, |enter| enter.directory = "x".into());
+    let bad = EnteredCommand::with(&fixture, pid, |enter| enter.directory = "x".into());
     match bad.map(|_| ()) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
@@ -226,7 +232,7 @@ fn reports_command_that_cannot_run() {
     let pidfd = PidFd::open(pid).expect("it runs");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
-    let late = Entered::within(&fixture, pidfd.as_fd(), &[], |enter| {
+    let late = EnteredCommand::within(&fixture, pidfd.as_fd(), &[], |enter| {
         enter.arguments.push("true".into());
     });
     match late.expect("asked").next() {
@@ -254,7 +260,7 @@ fn extra_processes(pid: i32) -> Vec<i32> {
 
 /// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.
 fn wait_for_no_extra_processes(pid: i32) {
-    let end = std::time::Instant::now() + PATIENCE;
+    let end = std::time::Instant::now() + WAIT_TIMEOUT;
     while !extra_processes(pid).is_empty() {
         assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
         std::thread::yield_now();
@@ -265,9 +271,9 @@ fn wait_for_no_extra_processes(pid: i32) {
 fn closing_socket_kills_all_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let mut beside = Entered::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
+    let mut beside = EnteredCommand::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
     assert_eq!(beside.next(), Some(CheckReport::Started));
-    let end = std::time::Instant::now() + PATIENCE;
+    let end = std::time::Instant::now() + WAIT_TIMEOUT;
     // Wait for seven processes: the shell, its parent `mezzo-check`, and five `sleep` processes.
     while extra_processes(pid).len() < 7 || !output(&fixture).contains("ready") {
         assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
@@ -283,7 +289,7 @@ fn closing_socket_kills_all_descendants() {
 fn exit_kills_remaining_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Entered::run(&fixture, pid, STRAY);
+    let beside = EnteredCommand::run(&fixture, pid, STRAY);
     assert_eq!(beside.expect_ended(), 0);
     assert_eq!(beside.next(), None, "the keeper ends when all have");
     wait_for_no_extra_processes(pid);
@@ -295,12 +301,12 @@ fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let pid = container(&fixture);
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
-    let beside = Entered::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
+    let beside = EnteredCommand::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
     // The script kills its parent, `mezzo-check`, which may or may not have sent `Started` by then.
     let first = beside.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
     assert!(first.is_none() || beside.next().is_none());
-    let end = std::time::Instant::now() + PATIENCE;
+    let end = std::time::Instant::now() + WAIT_TIMEOUT;
     while (crate::fixture::descriptors(launcher), children(launcher)) != before {
         assert!(std::time::Instant::now() < end, "{:?}", children(launcher));
         std::thread::yield_now();
@@ -322,7 +328,7 @@ fn output_goes_only_where_the_user_may_write() {
             1 => fs::hard_link(&secret, &path).expect("link"),
             _ => nix::unistd::mkfifo(&path, nix::sys::stat::Mode::all()).expect("pipe"),
         }
-        assert_eq!(Entered::run(&fixture, pid, "echo lost").expect_ended(), 0, "{what}");
+        assert_eq!(EnteredCommand::run(&fixture, pid, "echo lost").expect_ended(), 0, "{what}");
         fs::remove_file(&path).expect("remove");
     }
     assert_eq!(fs::read_to_string(&secret).expect("read"), "untouched");
@@ -332,7 +338,8 @@ fn output_goes_only_where_the_user_may_write() {
 fn survives_launcher_upgrade() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Entered::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
+    let beside =
+        EnteredCommand::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
     assert_eq!(beside.next(), Some(CheckReport::Started));
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
@@ -367,7 +374,7 @@ fn control_groups_are_joined() {
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");
     let pidfd = PidFd::open(pid).expect("it runs");
-    let beside = Entered::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
+    let beside = EnteredCommand::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
         enter.arguments.push("read line < pipe".into());
     });
     let beside = beside.expect("entered");
@@ -375,7 +382,7 @@ fn control_groups_are_joined() {
     let members = fs::read_to_string(group.join("cgroup.procs")).expect("members");
     assert!(members.lines().count() >= 1, "{members:?}");
     drop(beside);
-    let end = std::time::Instant::now() + PATIENCE;
+    let end = std::time::Instant::now() + WAIT_TIMEOUT;
     while fs::remove_dir(&group).is_err() {
         assert!(std::time::Instant::now() < end, "nothing may be left in the group");
         std::thread::yield_now();
@@ -393,7 +400,7 @@ fn output_of_container_and_entered_command_is_interleaved() {
     assert_eq!(line(&mut out), "up");
     fixture.expect_started("c");
     for number in 0..3 {
-        let beside = Entered::run(&fixture, pid, &format!("echo {number}"));
+        let beside = EnteredCommand::run(&fixture, pid, &format!("echo {number}"));
         assert_eq!(beside.expect_ended(), 0);
     }
     assert_eq!(output(&fixture), "0\n1\n2\n");

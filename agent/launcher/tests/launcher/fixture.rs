@@ -14,7 +14,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::PidFd;
 
 /// Maximum wait before a test fails. It is long because the machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Fixture {
     pub directory: tempfile::TempDir,
@@ -100,7 +100,7 @@ impl Fixture {
     }
 
     pub fn next_event(&self) -> Event {
-        self.events.recv_timeout(PATIENCE).expect("an event in time")
+        self.events.recv_timeout(WAIT_TIMEOUT).expect("an event in time")
     }
 
     #[track_caller]
@@ -152,11 +152,11 @@ impl Drop for Fixture {
                 let _ = client.kill(&container.id);
             }
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while client.shutdown().is_err() && Instant::now() < deadline {
             // The launcher refuses to shut down while containers run. Wait for the next event, which may be an exit,
             // before retrying.
-            if self.events.recv_timeout(PATIENCE).is_err() {
+            if self.events.recv_timeout(WAIT_TIMEOUT).is_err() {
                 break;
             }
         }
@@ -249,7 +249,7 @@ pub fn line(output: &mut BufReader<File>) -> String {
 /// Waits until a process that is not a child of the test is gone.
 pub fn wait_gone(pid: i32) {
     match PidFd::open(pid) {
-        Ok(pidfd) => assert!(pidfd.wait(Some(PATIENCE)).expect("poll"), "process {pid} stays"),
+        Ok(pidfd) => assert!(pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"), "process {pid} stays"),
         Err(error) => assert_eq!(error.raw_os_error(), Some(nix::libc::ESRCH), "{error}"),
     }
 }

@@ -14,7 +14,7 @@ use nix::sys::socket::{
     AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr, connect, sendmsg, socket,
 };
 
-use crate::fixture::{Fixture, PATIENCE, descriptors, kilobytes};
+use crate::fixture::{Fixture, WAIT_TIMEOUT, descriptors, kilobytes};
 
 /// The protobuf encodings of the requests `List` and `Hello`, which have no arguments.
 const LIST: [u8; 2] = [0x1a, 0];
@@ -75,7 +75,7 @@ fn limit_files(pid: i32, files: i32) {
 
 /// Waits until the process sleeps, which proves that it does not spin.
 fn await_rest(pid: i32) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_TIMEOUT;
     let state = || {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
@@ -93,7 +93,7 @@ fn await_rest(pid: i32) {
 /// `before`, and its memory use is within the limits.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_TIMEOUT;
     while descriptors(launcher) != before {
         let now = descriptors(launcher);
         assert!(Instant::now() < end, "descriptors are left: {now:?}, before {before:?}");

@@ -10,7 +10,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{SIGKILL, SIGTERM};
 
-use crate::fixture::{Fixture, PATIENCE, Setup, line, wait_gone};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, line, wait_gone};
 
 #[test]
 fn reconnected_agent_sees_missed_changes() {
@@ -24,7 +24,7 @@ fn reconnected_agent_sees_missed_changes() {
     let watch = PidFd::open(quick).expect("pidfd");
     fixture.client = None;
     watch.signal(SIGTERM).expect("signal");
-    assert!(watch.wait(Some(PATIENCE)).expect("poll"), "it ends without an agent");
+    assert!(watch.wait(Some(WAIT_TIMEOUT)).expect("poll"), "it ends without an agent");
     assert!(!fixture.reconnect(), "the launcher is the same");
     let list = fixture.client().list().expect("list");
     let states: Vec<_> = list.iter().map(|c| (c.id.as_str(), c.pid, c.state)).collect();
@@ -48,13 +48,13 @@ fn broadcasts_events_but_not_replies() {
     fixture.shell("c", "exit 4").launch();
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 4 << 8);
-    let first = events.recv_timeout(PATIENCE).expect("event");
+    let first = events.recv_timeout(WAIT_TIMEOUT).expect("event");
     assert!(matches!(first, Event::Started { .. }), "{first:?}");
-    let then = events.recv_timeout(PATIENCE).expect("event");
+    let then = events.recv_timeout(WAIT_TIMEOUT).expect("event");
     assert_eq!(then, Event::Exited { container: "c".into(), status: 4 << 8, recorded: true });
     drop(second);
-    assert_eq!(events.recv_timeout(PATIENCE).expect("event"), Event::Disconnected);
-    events.recv_timeout(PATIENCE).expect_err("that was the last");
+    assert_eq!(events.recv_timeout(WAIT_TIMEOUT).expect("event"), Event::Disconnected);
+    events.recv_timeout(WAIT_TIMEOUT).expect_err("that was the last");
 }
 
 /// With the launcher dead, `mezzo-init` gets SIGPIPE when it reports the command's start on the status pipe. It must
@@ -80,7 +80,7 @@ fn command_survives_launcher_crash_before_start_report() {
         // shortly afterwards, so poll that file.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
         let path = Setup::exit_path(&fixture, id);
-        let end = std::time::Instant::now() + PATIENCE;
+        let end = std::time::Instant::now() + WAIT_TIMEOUT;
         let recorded = loop {
             let recorded = read_exit_file(&File::open(&path).expect("exit file")).expect("reads");
             if recorded.is_some() || std::time::Instant::now() > end {
@@ -119,7 +119,7 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
     assert_eq!(fixture.expect_exited("new"), 0);
 
     init.signal(SIGTERM).expect("signal");
-    assert!(init.wait(Some(PATIENCE)).expect("poll"));
+    assert!(init.wait(Some(WAIT_TIMEOUT)).expect("poll"));
     let file = File::open(Setup::exit_path(&fixture, "c")).expect("exit file");
     assert_eq!(read_exit_file(&file).expect("read"), Some(9 << 8));
 }
@@ -174,7 +174,7 @@ fn sigterm_stops_only_launcher_without_containers() {
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
     launcher.signal(SIGTERM).expect("signal");
-    assert!(launcher.wait(Some(PATIENCE)).expect("poll"));
+    assert!(launcher.wait(Some(WAIT_TIMEOUT)).expect("poll"));
     assert_eq!(fixture.next_event(), Event::Disconnected);
     assert!(!fixture.launcher.socket.exists(), "the socket is gone with it");
 }

@@ -6,8 +6,8 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Instant;
 
-use crate::enter::{Entered, container, output};
-use crate::fixture::{Fixture, PATIENCE, Setup, children, line, wait_gone};
+use crate::enter::{EnteredCommand, container, output};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, line, wait_gone};
 
 /// A Python script that tries several ways to access another process of the same user, such as ptrace. Its arguments
 /// name the processes to attack.
@@ -64,7 +64,7 @@ fn task_cannot_get_into_the_supervisor_of_its_check() {
     let pid = container(&fixture);
     fs::write(fixture.path("attack.py"), ATTACK).expect("script");
     let script = "cat /proc/$PPID/comm; exec python3 attack.py $PPID";
-    assert_eq!(Entered::run(&fixture, pid, script).expect_ended(), 0);
+    assert_eq!(EnteredCommand::run(&fixture, pid, script).expect_ended(), 0);
     assert_eq!(output(&fixture), "mezzo-check\ndone\n");
 }
 
@@ -81,9 +81,9 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
     // The attack is a race, so start checks until the task wins.
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_TIMEOUT;
     let stopped = loop {
-        Entered::run(&fixture, pid, "true");
+        EnteredCommand::run(&fixture, pid, "true");
         if let Some(fork) = children(launcher).into_iter().find(|child| is_stopped_fork(*child)) {
             break fork;
         }

@@ -13,7 +13,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{ENOEXEC, SIGKILL, SIGTERM};
 
-use crate::fixture::{Fixture, PATIENCE, Setup, children, descriptors, line, wait_gone};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, descriptors, line, wait_gone};
 
 /// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent test's fork could
 /// inherit the descriptor and make exec fail with ETXTBSY.
@@ -53,16 +53,16 @@ fn expect_image(pid: i32, program: &Path) {
 }
 
 /// A frozen cgroup (v2). A container that joins it hangs in the middle of its launch until the cgroup is thawed.
-struct Frozen(PathBuf);
+struct FrozenCgroup(PathBuf);
 
-impl Frozen {
-    fn new(name: &str) -> Frozen {
+impl FrozenCgroup {
+    fn new(name: &str) -> FrozenCgroup {
         let roots = ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"].map(Path::new);
         let root = roots.into_iter().find(|root| root.join("cgroup.controllers").exists());
         let name = format!("mezzo-test-{}-{name}", std::process::id());
         let path = root.expect("a v2 hierarchy").join(name);
         fs::create_dir(&path).expect("create a cgroup: root is needed");
-        let frozen = Frozen(path);
+        let frozen = FrozenCgroup(path);
         frozen.freeze("1");
         frozen
     }
@@ -72,7 +72,7 @@ impl Frozen {
     }
 }
 
-impl Drop for Frozen {
+impl Drop for FrozenCgroup {
     fn drop(&mut self) {
         let _ = fs::write(self.0.join("cgroup.kill"), "1");
         for pid in fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default().lines() {
@@ -84,7 +84,7 @@ impl Drop for Frozen {
 
 #[test]
 fn upgrade_preserves_state() {
-    let frozen = Frozen::new("upgrade");
+    let frozen = FrozenCgroup::new("upgrade");
     let fixture = Fixture::new();
     let (own, next) = (fixture.launcher.program.clone(), successor(&fixture, "next"));
     let pid = fixture.launcher_pid();
@@ -301,7 +301,7 @@ fn kill_during_upgrade_acts_like_a_crash() {
         assert!(fixture.reconnect(), "a new launcher is needed");
         assert_eq!(fixture.client().list().expect("list"), []);
         process.signal(SIGTERM).expect("signal");
-        assert!(process.wait(Some(PATIENCE)).expect("poll"));
+        assert!(process.wait(Some(WAIT_TIMEOUT)).expect("poll"));
         let file = File::open(Setup::exit_path(&fixture, &id)).expect("exit file");
         assert_eq!(read_exit_file(&file).expect("read"), Some(9 << 8));
     }

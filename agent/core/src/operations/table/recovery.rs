@@ -6,7 +6,7 @@ use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
 
 use super::{Operation, Operations, Request};
 use crate::effect::{Change, Effect, ViewChange};
-use crate::identity::{Identity, Startup};
+use crate::identity::{IdentityState, Startup};
 use crate::output::Output;
 
 impl Operations {
@@ -27,7 +27,7 @@ impl Operations {
         now: Now,
         record: OperationRecord,
         startup: Startup,
-        identity: &Identity,
+        identity: &IdentityState,
         output: &mut Output,
     ) -> u64 {
         let uuid = Uuid16::from_slice(&record.operation_uuid);

@@ -5,7 +5,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{FrameworkId, Now};
 
-use crate::checks::{Checks, Finding};
+use crate::checks::{CheckAction, Checks};
 use crate::effect::{Effect, TaskStage};
 use crate::tasks::Task;
 use crate::time::{duration, elapsed_since};
@@ -59,7 +59,7 @@ impl Task {
         now: Now,
         kind: CheckKind,
         outcome: &CheckOutcome,
-    ) -> Option<Finding> {
+    ) -> Option<CheckAction> {
         self.checks.as_mut()?.finish(now, self.spec.info(), kind, outcome)
     }
 

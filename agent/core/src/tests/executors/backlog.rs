@@ -70,7 +70,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert_eq!(record.updates[0].state(), TaskState::TaskFinished);
     assert!(record.encoded_len() < 4096);
 
-    let runs = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, runs)]);
     world.register(LINK, TERM);
     taken.push(21);
@@ -184,7 +184,7 @@ fn updates_in_records_of_an_earlier_release_arrive_in_order() {
     let record = world.records.tasks.get_mut(&("f".to_owned(), "t".to_owned())).unwrap();
     record.updates = updates.into_values().filter_map(|update| update.status).collect();
     record.latest = record.updates.last().cloned();
-    let runs = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, runs)]);
     world.subscribe(STREAM);
     world.executor_call(None, update_call(large(TaskState::TaskRunning, 4)));

@@ -4,7 +4,8 @@ use super::backlog::written;
 use super::*;
 
 const LARGE: usize = 250_000;
-const RUNS: Observed = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+const RUNS: ObservedState =
+    ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
 
 fn labels() -> Option<v1::Labels> {
     Some(v1::Labels { labels: vec![v1::Label { key: "k".into(), value: Some("v".repeat(LARGE)) }] })

@@ -12,7 +12,7 @@ fn assert_destroys_after(world: &mut World, seconds: f64) {
 }
 
 fn restart(world: &mut World, container: &ContainerId) {
-    let running = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let running = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(container, running)]);
 }
 

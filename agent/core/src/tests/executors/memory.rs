@@ -86,7 +86,7 @@ fn data_of_queued_task_survives_restart() {
     world.run_with(&with_data("t"), true, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    let runs = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, runs)]);
     world.confirm(&container, 1);
     world.subscribe(STREAM);

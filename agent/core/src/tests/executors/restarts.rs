@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn running() -> Observed {
-    Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None }
+fn running() -> ObservedState {
+    ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None }
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn executor_recovery_follows_observed_container() {
     // Case: the agent restarts before the executor's container has started.
     let mut world = World::registered();
     let container = world.run_first("t");
-    world.restart(config(), &[(&container, Observed::NotStarted)]);
+    world.restart(config(), &[(&container, ObservedState::NotStarted)]);
     assert_eq!(world.latest("t").reason(), Reason::AgentRestarted);
     assert!(world.records.executors.is_empty());
 
@@ -128,7 +128,7 @@ fn executor_recovery_follows_observed_container() {
     let mut world = World::registered();
     world.run_group(&["a", "b"], true);
     let container = world.container_of("a");
-    world.restart(config(), &[(&container, Observed::Launching)]);
+    world.restart(config(), &[(&container, ObservedState::Launching)]);
     world.started(&container);
     world.confirm(&container, 1);
     world.subscribe(STREAM);
@@ -136,8 +136,8 @@ fn executor_recovery_follows_observed_container() {
 
     // Case: the executor exited while the agent was down.
     let (mut world, container) = World::with_executor();
-    let ending = Ending::Status(0);
-    world.restart(config(), &[(&container, Observed::Ended { ending, limitation: None })]);
+    let ending = CommandExit::Status(0);
+    world.restart(config(), &[(&container, ObservedState::Ended { ending, limitation: None })]);
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
 
     // Case: the agent restarts while the executor is shutting down.

@@ -5,23 +5,23 @@ use mezzo_proto::v1::task_status::Reason;
 
 /// The way in which a container's command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum CommandExit {
     /// The status as wait(2) returns it.
     Status(i32),
     /// The exit status is unknown, because the container's init was killed before it could record the status.
     Unknown,
 }
 
-impl Ending {
+impl CommandExit {
     /// Determines how a container's command ended, from a wait status.
     ///
     /// If `recorded` is true, `status` is the command's own status, which the container's init process saved in a file.
     /// Otherwise `status` is the status of init itself. If a signal killed init, the command counts as killed by that
     /// signal too. Any other status of init says nothing about the command, and yields `Unknown`.
-    pub fn from_wait_status(status: i32, recorded: bool) -> Ending {
+    pub fn from_wait_status(status: i32, recorded: bool) -> CommandExit {
         let signal = status & 0x7f;
         let was_killed = signal != 0 && signal != 0x7f;
-        if recorded || was_killed { Ending::Status(status) } else { Ending::Unknown }
+        if recorded || was_killed { CommandExit::Status(status) } else { CommandExit::Unknown }
     }
 }
 
@@ -41,9 +41,9 @@ mod tests {
 
     #[test]
     fn exit_code_of_init_is_not_taken_for_that_of_the_command() {
-        assert_eq!(Ending::from_wait_status(0, true), Ending::Status(0));
-        assert_eq!(Ending::from_wait_status(768, true), Ending::Status(768));
-        assert_eq!(Ending::from_wait_status(9, false), Ending::Status(9));
-        assert_eq!(Ending::from_wait_status(256, false), Ending::Unknown);
+        assert_eq!(CommandExit::from_wait_status(0, true), CommandExit::Status(0));
+        assert_eq!(CommandExit::from_wait_status(768, true), CommandExit::Status(768));
+        assert_eq!(CommandExit::from_wait_status(9, false), CommandExit::Status(9));
+        assert_eq!(CommandExit::from_wait_status(256, false), CommandExit::Unknown);
     }
 }

@@ -6,14 +6,14 @@ use mezzo_proto::v1::CommandInfo;
 
 /// The simulated behaviour of a command, unless it is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct CommandBehaviour {
     /// Run time; `None` if the command runs until it is killed.
     pub runs: Option<Duration>,
     /// Exit code; 0 is success.
     pub exit_code: u8,
 }
 
-impl Plan {
+impl CommandBehaviour {
     /// Parses `sleep SECONDS`, `true`, `false` and `exit CODE`, joined by `;` or `&&`. Any other command, and
     /// `sleep infinity`, runs until it is killed.
     ///
@@ -24,17 +24,17 @@ impl Plan {
     /// let plan = Plan::of(&command);
     /// assert_eq!((plan.runs.unwrap().as_millis(), plan.exit_code), (1500, 3));
     /// ```
-    pub fn of(command: &CommandInfo) -> Plan {
+    pub fn of(command: &CommandInfo) -> CommandBehaviour {
         let value = command.value();
         if !command.shell() {
             // Without a shell the first argument is the program's name.
             let program = command.arguments.first().map_or(value, String::as_str);
             let argument = command.arguments.get(1).map(String::as_str);
-            let mut plan = Plan { runs: Some(Duration::ZERO), exit_code: 0 };
+            let mut plan = CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 0 };
             plan.step(program.rsplit('/').next().unwrap_or(program), argument);
             return plan;
         }
-        let mut plan = Plan { runs: Some(Duration::ZERO), exit_code: 0 };
+        let mut plan = CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 0 };
         for part in value.split(';').flat_map(|part| part.split("&&")) {
             let mut words = part.split_whitespace();
             let Some(program) = words.next() else { continue };
@@ -86,7 +86,10 @@ mod tests {
     use super::*;
 
     fn shell(value: &str) -> (Option<u64>, u8) {
-        let plan = Plan::of(&CommandInfo { value: Some(value.to_owned()), ..Default::default() });
+        let plan = CommandBehaviour::of(&CommandInfo {
+            value: Some(value.to_owned()),
+            ..Default::default()
+        });
         (plan.runs.map(|runs| u64::try_from(runs.as_millis()).unwrap()), plan.exit_code)
     }
 
@@ -106,7 +109,7 @@ mod tests {
     #[test]
     fn uses_arguments_of_command_without_shell() {
         let plan = |value: &str, arguments: &[&str]| {
-            Plan::of(&CommandInfo {
+            CommandBehaviour::of(&CommandInfo {
                 shell: Some(false),
                 value: Some(value.to_owned()),
                 arguments: arguments.iter().map(|word| word.to_string()).collect(),
@@ -114,9 +117,15 @@ mod tests {
             })
         };
         let runs = Some(Duration::from_secs(2));
-        assert_eq!(plan("/bin/sleep", &["/bin/sleep", "2"]), Plan { runs, exit_code: 0 });
-        assert_eq!(plan("/bin/false", &[]), Plan { runs: Some(Duration::ZERO), exit_code: 1 });
+        assert_eq!(
+            plan("/bin/sleep", &["/bin/sleep", "2"]),
+            CommandBehaviour { runs, exit_code: 0 }
+        );
+        assert_eq!(
+            plan("/bin/false", &[]),
+            CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 1 }
+        );
         assert_eq!(plan("sh", &["sh", "-c"]).runs, None);
-        assert_eq!(Plan { runs, exit_code: 3 }.wait_status(), 0x300);
+        assert_eq!(CommandBehaviour { runs, exit_code: 3 }.wait_status(), 0x300);
     }
 }

@@ -6,7 +6,7 @@ use mezzo_agent_accounting::{Event, EventKind};
 
 /// An attempt to use a port or device that the container was not granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct DeniedAccess {
     pub time: SystemTime,
     /// Process id in the host's PID namespace.
     pub process: u32,
@@ -16,12 +16,12 @@ pub struct Refusal {
     pub what: EventKind,
 }
 
-impl Refusal {
-    /// Returns `None` if the event is not a refusal.
+impl DeniedAccess {
+    /// Returns `None` if the event is not a denial.
     pub(super) fn of(event: &Event) -> Option<Self> {
         let refused =
             matches!(event.what, EventKind::PortDenied { .. } | EventKind::DeviceDenied(_));
-        refused.then(|| Refusal {
+        refused.then(|| DeniedAccess {
             time: time_of(event),
             process: event.process,
             command: event.command.clone(),

@@ -12,28 +12,28 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::handle::{Running, Shared};
+use super::handle::{RunningContainers, Shared};
 use super::options::ensure_bpffs;
 use super::pin_directory;
-use super::table::{Holder, NotableEvent};
+use super::table::{AccountOwner, NotableEvent};
 
 /// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
 #[derive(Debug, Default)]
-pub(super) struct End {
+pub(super) struct ThreadControl {
     wake: OnceLock<EventFd>,
-    events: Mutex<Option<Listening>>,
+    events: Mutex<Option<EventStream>>,
 }
 
 /// The stream of eBPF events, which only one thread reads at a time.
-pub(super) struct Listening(Events);
+pub(super) struct EventStream(Events);
 
-impl std::fmt::Debug for Listening {
+impl std::fmt::Debug for EventStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Listening")
+        f.write_str("EventStream")
     }
 }
 
-impl End {
+impl ThreadControl {
     pub(super) fn signal(&self) {
         if let Some(wake) = self.wake.get() {
             // The write fails only if the eventfd's counter is full, in which case the thread wakes anyway.
@@ -43,7 +43,7 @@ impl End {
 }
 
 /// Starts the thread that initializes eBPF accounting and reads its events.
-pub(super) fn start(shared: Arc<Shared>, running: Running) {
+pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
     // Create the eventfd before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
         Ok(wake) => drop(shared.end.wake.set(wake)),
@@ -55,13 +55,13 @@ pub(super) fn start(shared: Arc<Shared>, running: Running) {
         }
     }
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
-    let keeper = Arc::clone(&shared);
-    if let Err(error) = thread.spawn(move || keep(&keeper, &running)) {
+    let thread_shared = Arc::clone(&shared);
+    if let Err(error) = thread.spawn(move || run(&thread_shared, &running)) {
         absent(&shared, format!("could not start the eBPF event thread: {error}"));
     }
 }
 
-fn keep(shared: &Shared, running: &Running) {
+fn run(shared: &Shared, running: &RunningContainers) {
     let begun = Instant::now();
     let accounting = match open(shared, running) {
         Ok(opened) => opened,
@@ -74,7 +74,7 @@ fn keep(shared: &Shared, running: &Running) {
         ms = begun.elapsed().as_millis() as u64,
         "eBPF accounting is ready"
     );
-    for complaint in state.complaints() {
+    for complaint in state.warnings() {
         tracing::warn!("{complaint}");
     }
     shared.settle(Ok(accounting));
@@ -89,7 +89,7 @@ fn absent(shared: &Shared, reason: String) {
     shared.settle(Err(reason));
 }
 
-fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
+fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, String> {
     let Some(settings) = &shared.settings else {
         return Err("this machine has no cgroup v2 hierarchy".to_owned());
     };
@@ -113,7 +113,7 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;
     let events = accounting.events().map_err(describe)?;
-    *shared.end.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(Listening(events));
+    *shared.end.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(EventStream(events));
     Ok(accounting)
 }
 
@@ -122,7 +122,7 @@ fn listen(shared: &Shared) {
     let Some(wake) = shared.end.wake.get() else { return };
     let descriptors = {
         let events = shared.end.events.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(Listening(events)) = &*events else { return };
+        let Some(EventStream(events)) = &*events else { return };
         events.descriptors().map(|fd| fd.try_clone_to_owned())
     };
     let [Ok(endings), Ok(refusals)] = descriptors else {
@@ -157,7 +157,7 @@ impl Shared {
     /// Processes all pending events.
     pub(super) fn drain(&self) {
         let mut events = self.end.events.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(Listening(events)) = &mut *events else { return };
+        let Some(EventStream(events)) = &mut *events else { return };
         while let Some(event) = events.take() {
             let noted = self.table().note(&event);
             match noted {
@@ -169,8 +169,8 @@ impl Shared {
     }
 }
 
-fn log_refusal(holder: &Holder, event: &Event) {
-    let Holder { framework, task, container } = holder;
+fn log_refusal(holder: &AccountOwner, event: &Event) {
+    let AccountOwner { framework, task, container } = holder;
     let Event { process, command, .. } = event;
     match &event.what {
         EventKind::PortDenied { how, transport, port, ipv6, enforced } => tracing::warn!(
@@ -185,8 +185,8 @@ fn log_refusal(holder: &Holder, event: &Event) {
     }
 }
 
-fn log_oom_kill(holder: &Holder, event: &Event) {
-    let Holder { framework, task, container } = holder;
+fn log_oom_kill(holder: &AccountOwner, event: &Event) {
+    let AccountOwner { framework, task, container } = holder;
     let Event { process, command, .. } = event;
     if let EventKind::OomKill { anonymous, file, shared, total } = event.what {
         tracing::info!(

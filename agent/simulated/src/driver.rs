@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tonic::Streaming;
 
 use crate::clock::Clock;
-use crate::fleet::Tally;
-use crate::machine::{Machine, Want};
-use crate::outgoing::{Ended, Sender, outgoing};
+use crate::fleet::FleetCounters;
+use crate::machine::{DriverRequest, Machine};
+use crate::outgoing::{CloseSignal, Sender, outgoing};
 use crate::route::{GOOD_LINK, Route};
 
 /// Maximum number of streams being opened concurrently. Keeps the connection busy without flooding a restarted master.
@@ -33,12 +33,12 @@ const RETRY_LONGEST: Duration = Duration::from_secs(2);
 type Index = u32;
 
 /// Drives a group of simulated agents that share one gRPC connection to the master. Each agent has its own stream.
-pub(crate) struct Carrier {
+pub(crate) struct ConnectionDriver {
     clock: Clock,
-    tally: Arc<Tally>,
+    tally: Arc<FleetCounters>,
     route: Route,
     agents: Vec<Agent>,
-    incoming: SelectAll<Incoming>,
+    incoming: SelectAll<IncomingStream>,
     dialling: FuturesUnordered<Dial>,
     /// Agents that are waiting to open their stream to the master.
     to_dial: VecDeque<Index>,
@@ -46,7 +46,7 @@ pub(crate) struct Carrier {
     /// Random source for backoff jitter.
     jitter: IdSource,
     /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
-    wants: Vec<Want>,
+    wants: Vec<DriverRequest>,
 }
 
 /// One agent and its stream.
@@ -73,28 +73,28 @@ enum Alarm {
     End(ContainerId),
 }
 
-type Dial = Pin<Box<dyn Future<Output = Dialled> + Send>>;
+type Dial = Pin<Box<dyn Future<Output = DialOutcome> + Send>>;
 
-struct Dialled {
+struct DialOutcome {
     agent: Index,
     /// Generation number of the shared connection on which the stream was opened.
     route: u64,
     link: LinkId,
     sender: Sender,
-    ended: Ended,
+    ended: CloseSignal,
     stream: Result<Streaming<MasterToAgent>, tonic::Status>,
 }
 
 /// The stream of messages from the master to one agent.
-struct Incoming {
+struct IncomingStream {
     agent: Index,
     link: LinkId,
-    ended: Ended,
+    ended: CloseSignal,
     /// `None` once the stream has ended.
     stream: Option<Streaming<MasterToAgent>>,
 }
 
-impl Stream for Incoming {
+impl Stream for IncomingStream {
     /// An item without a message marks the end of the stream.
     type Item = (Index, LinkId, Option<MasterToAgent>);
 
@@ -117,14 +117,14 @@ impl Stream for Incoming {
     }
 }
 
-impl Carrier {
+impl ConnectionDriver {
     pub(crate) fn new(
         clock: Clock,
-        tally: Arc<Tally>,
+        tally: Arc<FleetCounters>,
         route: Route,
         machines: Vec<Machine>,
         jitter: IdSource,
-    ) -> Carrier {
+    ) -> ConnectionDriver {
         let agents = machines.into_iter().map(|machine| Agent {
             machine,
             link: None,
@@ -136,7 +136,7 @@ impl Carrier {
         });
         let agents = Vec::from_iter(agents);
         let to_dial = (0..).take(agents.len()).collect();
-        Carrier {
+        ConnectionDriver {
             clock,
             tally,
             route,
@@ -171,7 +171,7 @@ impl Carrier {
                         self.receive(agent, link, message);
                     }
                 }
-                () = self.route.found() => {}
+                () = self.route.wait_for_connection() => {}
                 Some(dialled) = self.dialling.next(), if !self.dialling.is_empty() => {
                     self.dialled(dialled);
                 }
@@ -202,18 +202,18 @@ impl Carrier {
             let mut client = client.clone();
             self.dialling.push(Box::pin(async move {
                 let stream = client.connect(messages).await.map(tonic::Response::into_inner);
-                Dialled { agent, route, link, sender, ended, stream }
+                DialOutcome { agent, route, link, sender, ended, stream }
             }));
         }
     }
 
-    fn dialled(&mut self, dialled: Dialled) {
-        let Dialled { agent, route, link, sender, ended, stream } = dialled;
+    fn dialled(&mut self, dialled: DialOutcome) {
+        let DialOutcome { agent, route, link, sender, ended, stream } = dialled;
         let now = self.clock.now();
         match stream {
             Ok(stream) => {
                 self.route.opened(route);
-                self.incoming.push(Incoming { agent, link, ended, stream: Some(stream) });
+                self.incoming.push(IncomingStream { agent, link, ended, stream: Some(stream) });
                 let Some(carried) = self.agents.get_mut(agent as usize) else { return };
                 carried.link = Some((link, sender));
                 carried.machine.link_up(now, link, &mut self.wants);
@@ -269,7 +269,7 @@ impl Carrier {
             match alarm {
                 Alarm::Dial => self.to_dial.push_back(agent),
                 Alarm::End(container) => {
-                    carried.machine.ends(now, &container, &mut self.wants);
+                    carried.machine.end_command(now, &container, &mut self.wants);
                 }
                 Alarm::Core => {
                     carried.alarm = None;
@@ -286,7 +286,7 @@ impl Carrier {
         let Some(carried) = self.agents.get_mut(agent as usize) else { return };
         for want in self.wants.drain(..) {
             match want {
-                Want::Send(link, message) => {
+                DriverRequest::Send(link, message) => {
                     let Some((_, sender)) = carried.link.as_ref().filter(|(own, _)| *own == link)
                     else {
                         continue;
@@ -295,13 +295,13 @@ impl Carrier {
                         carried.link = None;
                     }
                 }
-                // Dropping the sender closes the agent's stream. `Incoming` then yields the end of that stream, which
+                // Dropping the sender closes the agent's stream. `IncomingStream` then yields the end of that stream, which
                 // makes the agent reconnect.
-                Want::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
-                Want::EndAt(due, container) => {
+                DriverRequest::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
+                DriverRequest::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::End(container)));
                 }
-                Want::Registered(registered) => {
+                DriverRequest::Registered(registered) => {
                     if registered {
                         carried.wait = RETRY_FIRST;
                     }
@@ -310,7 +310,7 @@ impl Carrier {
                         self.tally.registered(registered);
                     }
                 }
-                Want::Left(reason) => {
+                DriverRequest::Left(reason) => {
                     carried.left = true;
                     carried.link = None;
                     self.tally.left(reason.as_deref());
