@@ -131,7 +131,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             example_agent_id,
         };
         if claim.agents.is_empty() {
-            rows.push(row(0, nothing(claim, explanation, about_agent), None));
+            rows.push(row(0, no_offers_reason(claim, explanation, about_agent), None));
         }
         let verdicts = claim.agents.iter();
         rows.extend(verdicts.map(|verdict| {
@@ -143,7 +143,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
 
 /// Returns the reason why a framework gets no offers. Used when the master's explanation lists no agents for the
 /// framework.
-fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
+fn no_offers_reason(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),
         Standing::Disconnected => "the framework is not connected".to_owned(),

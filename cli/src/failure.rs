@@ -22,7 +22,7 @@ pub(crate) struct Failure {
     causes: Vec<String>,
     hint: Option<String>,
     code: u8,
-    starts_again: bool,
+    needs_restart: bool,
     is_master_unavailable: bool,
 }
 
@@ -33,7 +33,7 @@ impl Failure {
             causes: Vec::new(),
             hint: None,
             code: FAILED,
-            starts_again: false,
+            needs_restart: false,
             is_master_unavailable: false,
         }
     }
@@ -75,14 +75,14 @@ impl Failure {
     }
 
     /// Marks the failure as one that a restart resolves. The program then re-executes itself with the same arguments.
-    pub(crate) fn and_start_again(mut self) -> Self {
-        self.starts_again = true;
+    pub(crate) fn with_restart(mut self) -> Self {
+        self.needs_restart = true;
         self
     }
 
     /// Returns whether the program should restart.
-    pub(crate) fn starts_again(&self) -> bool {
-        self.starts_again
+    pub(crate) fn needs_restart(&self) -> bool {
+        self.needs_restart
     }
 
     /// Returns whether the request failed because no master could process it. Returns `false` if a master refused it.

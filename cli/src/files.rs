@@ -112,7 +112,7 @@ async fn open_file<'a>(
     let mut parts = Vec::from_iter(parts(from));
     if parts.len() > 1 {
         let tasks = global.connect().await?.tasks().await?;
-        parts.sort_by_key(|(id, _)| !find::is_whole(&tasks, id));
+        parts.sort_by_key(|(id, _)| !find::has_exact_match(&tasks, id));
     }
     for (id, path) in parts {
         match open(global, id, framework).await {

@@ -39,7 +39,7 @@ fn task_and_matches<'t>(
         .partition(|task| is_terminal(task.state()));
     let is_id = |task: &&&Task| task.task_id.value == wanted;
     let is_name = |task: &&&Task| task.name == wanted;
-    let is_beginning = |task: &&&Task| begins(&task.task_id.value, wanted);
+    let is_beginning = |task: &&&Task| has_id_prefix(&task.task_id.value, wanted);
     let ways: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_beginning];
     for way in ways {
         let active: Vec<&Task> = active.iter().filter(way).copied().collect();
@@ -62,7 +62,7 @@ fn task_and_matches<'t>(
 
 /// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
 /// task.
-fn begins(id: &str, part: &str) -> bool {
+fn has_id_prefix(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
     // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the prefix's last word without
     // its leading letters (`1`), and `after` is the rest of that word in the id (`0`).
@@ -75,7 +75,7 @@ fn begins(id: &str, part: &str) -> bool {
 }
 
 /// Returns whether a task has exactly this id or name.
-pub(crate) fn is_whole(tasks: &GetTasks, wanted: &str) -> bool {
+pub(crate) fn has_exact_match(tasks: &GetTasks, wanted: &str) -> bool {
     let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
     let mut names = all.flat_map(|task| [&task.task_id.value, &task.name]);
     names.any(|name| name == wanted)
@@ -227,11 +227,11 @@ pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::A
 }
 
 /// Returns the registered agents, and the recovered or unreachable agents.
-async fn agents(master: &Master) -> Result<(Vec<Named>, Vec<Named>), Failure> {
+async fn agents(master: &Master) -> Result<(Vec<MatchCandidate>, Vec<MatchCandidate>), Failure> {
     let all = master.agents().await?;
     let named = |info: &v1::AgentInfo| {
         let names = [info.hostname.clone(), format!("{}:{}", info.hostname, info.port())];
-        Some(Named { id: info.id.as_ref()?.value.clone(), names: names.to_vec() })
+        Some(MatchCandidate { id: info.id.as_ref()?.value.clone(), names: names.to_vec() })
     };
     let registered = all.agents.iter().map(|agent| &agent.agent_info);
     let unreachable = all.unreachable_agents.iter().map(|away| &away.agent_info);
@@ -241,7 +241,7 @@ async fn agents(master: &Master) -> Result<(Vec<Named>, Vec<Named>), Failure> {
 
 /// Finds a framework by id, name, id prefix or id suffix.
 pub(crate) async fn framework_id(master: &Master, wanted: &str) -> Result<String, Failure> {
-    framework_among(&master.frameworks().await?, wanted)
+    framework_id_in(&master.frameworks().await?, wanted)
 }
 
 /// Resolves `--framework` to a framework id, if the flag was given.
@@ -256,24 +256,31 @@ pub(crate) async fn given_framework(
 }
 
 /// Like [`framework_id`], for a list that was already fetched.
-pub(crate) fn framework_among(all: &GetFrameworks, wanted: &str) -> Result<String, Failure> {
+pub(crate) fn framework_id_in(all: &GetFrameworks, wanted: &str) -> Result<String, Failure> {
     let named = |frameworks: &[get_frameworks::Framework]| {
         let infos = frameworks.iter().map(|framework| &framework.framework_info);
         Vec::from_iter(infos.filter_map(|info| {
-            Some(Named { id: info.id.as_ref()?.value.clone(), names: vec![info.name.clone()] })
+            Some(MatchCandidate {
+                id: info.id.as_ref()?.value.clone(),
+                names: vec![info.name.clone()],
+            })
         }))
     };
     let groups = [named(&all.frameworks), named(&all.completed_frameworks)];
     choose_from("framework", wanted, &groups)
 }
 
-struct Named {
+struct MatchCandidate {
     id: String,
     names: Vec<String>,
 }
 
 /// Returns the id of the matching item from the first group that has a match.
-fn choose_from(kind: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String, Failure> {
+fn choose_from(
+    kind: &str,
+    wanted: &str,
+    groups: &[Vec<MatchCandidate>],
+) -> Result<String, Failure> {
     for group in groups {
         if let Some(id) = choose(kind, wanted, group)? {
             return Ok(id);
@@ -284,15 +291,15 @@ fn choose_from(kind: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String
 }
 
 /// Returns the id of the matching item, if any. Fails if several items match.
-fn choose(kind: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, Failure> {
-    let is_id = |item: &&Named| item.id == wanted;
-    let is_name = |item: &&Named| item.names.iter().any(|name| name == wanted);
+fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<String>, Failure> {
+    let is_id = |item: &&MatchCandidate| item.id == wanted;
+    let is_name = |item: &&MatchCandidate| item.names.iter().any(|name| name == wanted);
     // Agent and framework ids all begin with the cluster id, so the part after the last dash is accepted too.
-    let is_part = |item: &&Named| {
+    let is_part = |item: &&MatchCandidate| {
         !wanted.is_empty()
-            && (begins(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))
+            && (has_id_prefix(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))
     };
-    let ways: [&dyn Fn(&&Named) -> bool; 3] = [&is_id, &is_name, &is_part];
+    let ways: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_id, &is_name, &is_part];
     for way in ways {
         let ids: Vec<&str> = items.iter().filter(way).map(|item| item.id.as_str()).collect();
         match ids.as_slice() {
@@ -380,7 +387,7 @@ mod tests {
     /// `S1` must not match `S10`. Otherwise a command for a removed agent or task could affect another agent or task.
     #[test]
     fn prefix_does_not_split_number() {
-        let named = |id: &str| Named { id: id.to_owned(), names: Vec::new() };
+        let named = |id: &str| MatchCandidate { id: id.to_owned(), names: Vec::new() };
         let agents = ["c1-S10", "c1-S11", "c1-S2"].map(named);
         let chosen = |wanted| choose("agent", wanted, &agents).ok().flatten();
         assert_eq!(chosen("S10").as_deref(), Some("c1-S10"));
@@ -388,8 +395,8 @@ mod tests {
         for unknown in ["c1-S1", "S1", "c1-S", "c", ""] {
             assert_eq!(chosen(unknown), None, "{unknown}");
         }
-        assert!(begins("web.10", "web") && !begins("web.10", "web.1"));
-        assert!(begins("app.3f19a-2", "app.3f1"), "no number");
+        assert!(has_id_prefix("web.10", "web") && !has_id_prefix("web.10", "web.1"));
+        assert!(has_id_prefix("app.3f19a-2", "app.3f1"), "no number");
     }
 
     #[test]

@@ -15,9 +15,9 @@ use crate::failure::warn;
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Time to wait for an unavailable agent: `PATIENCE_AFTER_END` once the task has ended, `PATIENCE` while it runs.
-const PATIENCE_AFTER_END: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Time to wait for an unavailable agent: `RETRY_TIMEOUT_AFTER_END` once the task has ended, `RETRY_TIMEOUT` while it runs.
+const RETRY_TIMEOUT_AFTER_END: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a
 /// new access token from the master. Retrying helps, because an agent that has just registered may briefly reject
 /// tokens.
@@ -38,7 +38,7 @@ pub(crate) fn stderr() -> std::io::Result<File> {
 
 /// The reason why copying a file from a task's sandbox stopped before the end.
 #[derive(Debug)]
-pub(crate) enum Interrupted {
+pub(crate) enum CopyError {
     /// The output pipe was closed.
     ReaderGone,
     /// Writing to the destination of the copy failed.
@@ -62,7 +62,7 @@ pub(crate) async fn copy(
     source: Source,
     mut sink: impl AsyncWrite + Unpin,
     over: watch::Receiver<bool>,
-) -> Result<(), Interrupted> {
+) -> Result<(), CopyError> {
     let mut request = source.request;
     // File offset at which the next chunk should start, used to warn about gaps in the output. `None` while the offset
     // is not known.
@@ -85,13 +85,13 @@ pub(crate) async fn copy(
         // agent until the agent has registered again.
         let may_pass =
             problem.is_lost() || problem.is_not_found() || (1..TOKENS_MAX).contains(&away.refused);
-        let patience = if *over.borrow() { PATIENCE_AFTER_END } else { PATIENCE };
+        let timeout = if *over.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
         let away_for = away.since.get_or_insert_with(Instant::now).elapsed();
-        if !may_pass || away_for >= patience {
-            return Err(Interrupted::Read(problem.to_string()));
+        if !may_pass || away_for >= timeout {
+            return Err(CopyError::Read(problem.to_string()));
         }
         if away_for >= SILENCE && !std::mem::replace(&mut away.is_told, true) {
-            let minutes = PATIENCE.as_secs() / 60;
+            let minutes = RETRY_TIMEOUT.as_secs() / 60;
             warn(&format!("{problem}; retrying for {minutes} minutes"));
         }
         sleep(RETRY_PAUSE).await;
@@ -109,7 +109,7 @@ struct RetryState {
 
 enum Stop {
     Operator(OperatorError),
-    Interrupted(Interrupted),
+    Interrupted(CopyError),
 }
 
 /// Copies the file from the agent to `sink`, starting at `request.offset`. Advances that offset as data is written, so
@@ -146,14 +146,14 @@ fn jump(expected: u64, offset: u64) -> Option<String> {
     }
 }
 
-async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), Interrupted> {
+async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), CopyError> {
     let written = async {
         sink.write_all(data).await?;
         sink.flush().await
     };
     written.await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::BrokenPipe => Interrupted::ReaderGone,
-        _ => Interrupted::Write(error),
+        std::io::ErrorKind::BrokenPipe => CopyError::ReaderGone,
+        _ => CopyError::Write(error),
     })
 }
 

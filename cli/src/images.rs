@@ -57,7 +57,7 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
                 note(&format!("{host}: pulled {image} with digest {digest}"));
                 Ok(())
             };
-            agents.each(pull).await?.check()
+            agents.for_each_agent(pull).await?.check()
         }
         ImagesCommand::Rm { image } => remove(&agents, &image).await,
         ImagesCommand::Prune { except } => {
@@ -71,7 +71,7 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
                 ));
                 Ok(())
             };
-            agents.each(prune).await?.check()
+            agents.for_each_agent(prune).await?.check()
         }
     }
 }
@@ -82,7 +82,7 @@ async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
             agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
         ))
     };
-    let mut answers = agents.each(rows).await?;
+    let mut answers = agents.for_each_agent(rows).await?;
     let mut rows = Vec::from_iter(answers.results.drain(..).flatten());
     rows.sort_by(|a, b| (&a.name, &a.agent).cmp(&(&b.name, &b.agent)));
     output::print(agents.global.output, &rows)?;
@@ -94,7 +94,7 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
         Err(error) if error.is_not_found() => Ok(false),
         removed => removed.inspect(|()| note(&format!("{host}: removed {image}"))).map(|()| true),
     };
-    let answers = agents.each(remove).await?;
+    let answers = agents.for_each_agent(remove).await?;
     answers.check()?;
     match answers.results.contains(&true) {
         true => Ok(()),
@@ -109,7 +109,7 @@ struct Agents<'a> {
     only: Option<&'a str>,
 }
 
-struct Answers<T> {
+struct AgentResults<T> {
     results: Vec<T>,
     /// Number of agents that failed. Their errors have been printed.
     failed: usize,
@@ -117,10 +117,10 @@ struct Answers<T> {
 
 impl Agents<'_> {
     /// Calls `ask` with each agent and its host name. One agent's failure does not stop the other agents.
-    async fn each<T>(
+    async fn for_each_agent<T>(
         &self,
         ask: impl AsyncFn(Agent, &str) -> Result<T, OperatorError>,
-    ) -> Result<Answers<T>, Failure> {
+    ) -> Result<AgentResults<T>, Failure> {
         let master = self.global.connect().await?;
         let mut agents = master.agents().await?.agents;
         if let Some(only) = self.only {
@@ -141,11 +141,11 @@ impl Agents<'_> {
         let answers: Vec<Option<T>> =
             stream::iter(&agents).map(one).buffer_unordered(AGENTS_AT_ONCE).collect().await;
         let results = Vec::from_iter(answers.into_iter().flatten());
-        Ok(Answers { failed: agents.len() - results.len(), results })
+        Ok(AgentResults { failed: agents.len() - results.len(), results })
     }
 }
 
-impl<T> Answers<T> {
+impl<T> AgentResults<T> {
     fn check(&self) -> Result<(), Failure> {
         match self.failed {
             0 => Ok(()),

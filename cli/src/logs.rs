@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::find;
-use crate::follow::{self, Interrupted, Source};
+use crate::follow::{self, CopyError, Source};
 use crate::run::failure_message;
 
 /// Initial estimate of a line's length in bytes, for `--tail`.
@@ -127,9 +127,9 @@ async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Fa
     let sink = if to_stderr { follow::stderr()? } else { follow::stdout()? };
     match follow::copy(source, sink, is_over).await {
         Ok(()) => Ok(()),
-        Err(Interrupted::ReaderGone) => Err(Failure::broken_pipe()),
-        Err(Interrupted::Write(error)) => Err(Failure::from(error)),
-        Err(Interrupted::Read(problem)) => Err(Failure::new(format!(
+        Err(CopyError::ReaderGone) => Err(Failure::broken_pipe()),
+        Err(CopyError::Write(error)) => Err(Failure::from(error)),
+        Err(CopyError::Read(problem)) => Err(Failure::new(format!(
             "could not read the file {path} of task {} to its end: {problem}",
             task_id.value
         ))),

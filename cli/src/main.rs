@@ -99,7 +99,7 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(failure) => {
             failure.report();
-            if failure.starts_again() {
+            if failure.needs_restart() {
                 start_again().report();
             }
             failure.code()

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 
 /// Escapes all control characters, including newlines. Use it for names and table cells.
 pub(crate) fn name(text: &str) -> Cow<'_, str> {
-    escaped(text, |_| false, as_in_rust)
+    escaped(text, |_| false, rust_escape)
 }
 
 /// Like [`name`], but keeps newlines and tabs. Use it for messages and reports.
 pub(crate) fn lines(text: &str) -> Cow<'_, str> {
-    escaped(text, |c| matches!(c, '\n' | '\t'), as_in_rust)
+    escaped(text, |c| matches!(c, '\n' | '\t'), rust_escape)
 }
 
 /// Like [`lines`], but for JSON text. JSON encoding leaves some control characters unescaped.
@@ -19,7 +19,7 @@ pub(crate) fn json(text: &str) -> Cow<'_, str> {
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))
 }
 
-fn as_in_rust(c: char) -> String {
+fn rust_escape(c: char) -> String {
     c.escape_default().collect()
 }
 
@@ -29,7 +29,7 @@ fn escaped(
     keeps: impl Fn(char) -> bool,
     escape: impl Fn(char) -> String,
 ) -> Cow<'_, str> {
-    let is_bad = |c: char| acts(c) && !keeps(c);
+    let is_bad = |c: char| needs_escaping(c) && !keeps(c);
     if !text.contains(is_bad) {
         return text.into();
     }
@@ -45,7 +45,7 @@ fn escaped(
 
 /// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
 /// direction.
-fn acts(c: char) -> bool {
+fn needs_escaping(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -14,14 +14,14 @@ const DEMAND: &str = "mezzo.waiting.demand";
 
 /// The tasks of one framework that wait for an offer.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitingTasks {
     pub(crate) count: usize,
     pub(crate) demand: Demand,
 }
 
-impl Waiting {
+impl WaitingTasks {
     /// Adds labels to `framework` that hold the number of waiting tasks and the resources that each task needs.
-    pub(crate) fn tell(&self, framework: Framework) -> Framework {
+    pub(crate) fn add_labels(&self, framework: Framework) -> Framework {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework
             .label(COUNT, self.count.to_string())
@@ -29,7 +29,7 @@ impl Waiting {
     }
 
     /// Parses a framework's labels. Any framework can set them, so they may be malformed.
-    pub(crate) fn of(info: &FrameworkInfo) -> Option<Waiting> {
+    pub(crate) fn of(info: &FrameworkInfo) -> Option<WaitingTasks> {
         let label = |key: &str| {
             let mut labels = info.labels.iter().flat_map(|labels| &labels.labels);
             labels.find(|label| label.key == key)?.value.as_deref()
@@ -44,12 +44,12 @@ impl Waiting {
             ports: next()? as usize,
             gpus: next()? as u32,
         };
-        Some(Waiting { count, demand })
+        Some(WaitingTasks { count, demand })
     }
 }
 
 /// Returns the reason why no agent can currently run a task with this demand.
-pub(crate) fn obstacle(agents: &[Agent], demand: &Demand) -> String {
+pub(crate) fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
     let active: Vec<&Agent> =
         agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();
     if active.is_empty() {
@@ -100,12 +100,12 @@ mod tests {
 
     #[test]
     fn round_trips_through_labels() {
-        let waiting = Waiting { count: 3, demand: DEMAND };
-        let info = waiting.tell(Framework::new("f", "u")).into();
-        assert_eq!(Waiting::of(&info), Some(waiting));
-        assert_eq!(Waiting::of(&Framework::new("f", "u").into()), None);
+        let waiting = WaitingTasks { count: 3, demand: DEMAND };
+        let info = waiting.add_labels(Framework::new("f", "u")).into();
+        assert_eq!(WaitingTasks::of(&info), Some(waiting));
+        assert_eq!(WaitingTasks::of(&Framework::new("f", "u").into()), None);
         let odd = Framework::new("f", "u").label(COUNT, "1").label(super::DEMAND, "1 NaN");
-        assert_eq!(Waiting::of(&odd.into()), None);
+        assert_eq!(WaitingTasks::of(&odd.into()), None);
     }
 
     #[test]
@@ -117,10 +117,10 @@ mod tests {
             (vec![agent(2.0, 32.0), agent(1.0, 64.0)], "no agent is large enough"),
             (vec![agent(2.0, 64.0)], "all agents that are large enough are busy"),
         ] {
-            assert_eq!(obstacle(&agents, &DEMAND), sentence);
+            assert_eq!(unschedulable_reason(&agents, &DEMAND), sentence);
         }
         let ports = Demand { ports: 2, ..DEMAND };
         let sentence = "no agent has 2 ports: the largest has 0";
-        assert_eq!(obstacle(&[agent(2.0, 64.0)], &ports), sentence);
+        assert_eq!(unschedulable_reason(&[agent(2.0, 64.0)], &ports), sentence);
     }
 }

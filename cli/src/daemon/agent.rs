@@ -33,11 +33,11 @@ pub(crate) struct Flags {
     log_level: Option<String>,
 
     #[command(subcommand)]
-    task: Option<Task>,
+    task: Option<AgentCommand>,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Task {
+enum AgentCommand {
     /// Check and repair the store of an agent that no longer starts.
     #[command(long_about = "\
 Check and repair the store of an agent that no longer starts.
@@ -48,7 +48,7 @@ with 1 if damage remains.")]
     #[command(args(hidden_global_flags()))]
     Repair {
         #[command(flatten)]
-        records: Records,
+        records: StoreArguments,
 
         /// Perform the repair. Without this flag the command only reports.
         #[arg(long)]
@@ -63,12 +63,12 @@ Use this after an agent has registered with a rogue master. Stop the agent first
 and its tasks. Before you restart it, stop the rogue master and check that --master points to the \
 right cluster.")]
     #[command(args(hidden_global_flags()))]
-    ResetTerm(Records),
+    ResetTerm(StoreArguments),
 }
 
 /// Location of a stopped agent's store.
 #[derive(Debug, clap::Args)]
-struct Records {
+struct StoreArguments {
     /// The agent's work directory.
     #[arg(
         long,
@@ -83,12 +83,12 @@ struct Records {
 /// cluster.
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     match flags.task {
-        Some(Task::Repair { records: Records { work_dir }, yes }) => {
+        Some(AgentCommand::Repair { records: StoreArguments { work_dir }, yes }) => {
             let report =
                 mezzo_agent::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;
             return repair::print(&report, report.is_sound(), report.replaced.is_some(), None);
         }
-        Some(Task::ResetTerm(Records { work_dir })) => {
+        Some(AgentCommand::ResetTerm(StoreArguments { work_dir })) => {
             let seen = mezzo_agent::reset_term(&work_dir).map_err(|error| Failure::of(&error))?;
             return print_text(&format!(
                 "the agent has forgotten term {seen} and will accept the next master that it \
@@ -120,7 +120,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };
     let running = mezzo_agent::run(agent, heartbeat, ready, shutdown);
     running.await.map_err(|error| match &error {
-        mezzo_agent::AgentError::StartAgain(_) => Failure::of(&error).and_start_again(),
+        mezzo_agent::AgentError::StartAgain(_) => Failure::of(&error).with_restart(),
         _ => Failure::of(&error),
     })
 }

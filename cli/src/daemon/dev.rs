@@ -189,10 +189,10 @@ struct Daemon<S> {
     task: JoinHandle<Result<(), Failure>>,
 }
 
-type Ready = Box<dyn FnOnce(SocketAddr) + Send>;
+type ReadyCallback = Box<dyn FnOnce(SocketAddr) + Send>;
 
 impl<S> Daemon<S> {
-    fn start<F>(run: impl FnOnce(Ready, oneshot::Receiver<S>) -> F) -> Self
+    fn start<F>(run: impl FnOnce(ReadyCallback, oneshot::Receiver<S>) -> F) -> Self
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {

@@ -36,11 +36,11 @@ pub(crate) struct Flags {
     log_level: Option<String>,
 
     #[command(subcommand)]
-    task: Option<Task>,
+    task: Option<MasterCommand>,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Task {
+enum MasterCommand {
     /// Start a master that joins or rejoins an existing cluster.
     #[command(
         mut_args(add_variable),
@@ -136,19 +136,19 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let identity = flags.identity;
     match flags.task {
         None => serve(mezzo_master::Flags { identity, ..flags.master }, flags.log_level).await,
-        Some(Task::Join { masters, master, log_level }) => {
+        Some(MasterCommand::Join { masters, master, log_level }) => {
             let join = masters;
             serve(mezzo_master::Flags { identity, join, ..*master }, log_level).await
         }
-        Some(Task::Leave { master }) => masters::leave(global, &master).await,
-        Some(Task::HandOver { to }) => masters::hand_over(global, to.as_deref()).await,
-        Some(Task::Repair { work_dir, yes }) => {
+        Some(MasterCommand::Leave { master }) => masters::leave(global, &master).await,
+        Some(MasterCommand::HandOver { to }) => masters::hand_over(global, to.as_deref()).await,
+        Some(MasterCommand::Repair { work_dir, yes }) => {
             let report =
                 mezzo_master::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;
             let instead = report.instead.as_deref();
             repair::print(&report, report.is_sound(), report.replaced.is_some(), instead)
         }
-        Some(Task::RecoverFromMinority { work_dir, yes_lose_what_the_others_had }) => {
+        Some(MasterCommand::RecoverFromMinority { work_dir, yes_lose_what_the_others_had }) => {
             recover(&work_dir, yes_lose_what_the_others_had)
         }
     }
@@ -194,7 +194,7 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
     let running = mezzo_master::run(flags, || of_loop.heartbeat(), ready, shutdown);
     running.await.map_err(|error| match &error {
         mezzo_master::MasterError::StartAgain(_) | mezzo_master::MasterError::Stranded => {
-            Failure::of(&error).and_start_again()
+            Failure::of(&error).with_restart()
         }
         _ => Failure::of(&error),
     })

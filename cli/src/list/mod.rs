@@ -16,7 +16,7 @@ use crate::list::agent_row::AgentRow;
 use crate::list::framework_row::FrameworkRow;
 use crate::list::task_row::TaskRow;
 use crate::output;
-use crate::waiting::{Waiting, obstacle};
+use crate::waiting::{WaitingTasks, unschedulable_reason};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PsArguments {
@@ -55,7 +55,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         tokio::try_join!(master.tasks(), master.agents(), master.frameworks())?;
     // Reuse the framework list that was just fetched.
     let wanted = arguments.framework.as_deref();
-    let framework = wanted.map(|wanted| find::framework_among(&frameworks, wanted)).transpose()?;
+    let framework = wanted.map(|wanted| find::framework_id_in(&frameworks, wanted)).transpose()?;
     let hostnames: HashMap<&str, &str> = agents
         .agents
         .iter()
@@ -79,8 +79,12 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         framework.as_ref().is_none_or(|id| info.id.as_ref().is_some_and(|own| own.value == *id))
     });
     rows.extend(waiting.filter_map(|info| {
-        let waiting = Waiting::of(info)?;
-        Some(TaskRow::waiting(info, &waiting, obstacle(&agents.agents, &waiting.demand)))
+        let waiting = WaitingTasks::of(info)?;
+        Some(TaskRow::waiting(
+            info,
+            &waiting,
+            unschedulable_reason(&agents.agents, &waiting.demand),
+        ))
     }));
     rows.sort_by(|a, b| a.order().cmp(&b.order()));
     output::print(global.output, &rows)

@@ -9,7 +9,7 @@ use crate::images::short_digest;
 use crate::list::amount;
 use crate::output::{Row, truncated};
 use crate::quantity;
-use crate::waiting::Waiting;
+use crate::waiting::WaitingTasks;
 
 /// Maximum length of a message in the table, in characters. `mezzo explain task` shows the full text.
 const DETAILS_MAX: usize = 80;
@@ -116,8 +116,8 @@ impl TaskRow {
 
     /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer. `obstacle`
     /// says why they wait.
-    pub(crate) fn waiting(info: &FrameworkInfo, waiting: &Waiting, obstacle: String) -> Self {
-        let Waiting { count, demand } = waiting;
+    pub(crate) fn waiting(info: &FrameworkInfo, waiting: &WaitingTasks, obstacle: String) -> Self {
+        let WaitingTasks { count, demand } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
         TaskRow {
             task_id: match count {

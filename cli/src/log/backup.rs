@@ -12,13 +12,13 @@ use crate::failure::Failure;
 use crate::output::print_text;
 
 /// A temporary file that gets its final name once it is complete and synced.
-struct Unfinished {
+struct TemporaryFile {
     path: PathBuf,
     temporary: PathBuf,
     out: BufWriter<File>,
 }
 
-impl Unfinished {
+impl TemporaryFile {
     fn create(path: &Path) -> Result<Self, Failure> {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
@@ -46,7 +46,7 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
         // Ignore the error: if `finish` succeeded, the file has been renamed.
         let _ = fs::remove_file(&self.temporary);
@@ -59,7 +59,7 @@ fn failed(path: &Path, error: &std::io::Error) -> Failure {
 
 pub(super) async fn of_leader(global: &Global, path: &Path) -> Result<(), Failure> {
     let mut pieces = global.connect().await?.backup().await?;
-    let mut file = Unfinished::create(path)?;
+    let mut file = TemporaryFile::create(path)?;
     while let Some(piece) = pieces.next().await? {
         file.out.write_all(&piece).map_err(|error| failed(&file.temporary, &error))?;
     }
@@ -67,7 +67,7 @@ pub(super) async fn of_leader(global: &Global, path: &Path) -> Result<(), Failur
 }
 
 pub(super) fn of_stopped(work_dir: &Path, path: &Path) -> Result<(), Failure> {
-    let mut file = Unfinished::create(path)?;
+    let mut file = TemporaryFile::create(path)?;
     mezzo_master::back_up(work_dir, &mut file.out).map_err(|error| Failure::of(&error))?;
     done(path, &file.finish()?)
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::arguments::Global;
 use crate::failure::{Failure, warn};
 use crate::find;
-use crate::follow::{self, Interrupted, Source};
+use crate::follow::{self, CopyError, Source};
 
 /// Time to wait for the remaining output after the task has ended.
 const DRAIN: Duration = Duration::from_secs(15);
@@ -53,11 +53,11 @@ impl Output {
                     Ok(()) => {}
                     // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
                     // reported a closed pipe, and one notification is enough.
-                    Err(Interrupted::ReaderGone) => drop(gone.try_send(())),
-                    Err(Interrupted::Write(error)) => {
+                    Err(CopyError::ReaderGone) => drop(gone.try_send(())),
+                    Err(CopyError::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
                     }
-                    Err(Interrupted::Read(problem)) => {
+                    Err(CopyError::Read(problem)) => {
                         warn(&format!("the task's {path} is missing or incomplete: {problem}"));
                     }
                 }
@@ -99,14 +99,14 @@ async fn copy(
     agent_id: &v1::AgentId,
     request: FileRequest,
     over: watch::Receiver<bool>,
-) -> Result<(), Interrupted> {
+) -> Result<(), CopyError> {
     let found = async {
         let master = global.connect().await?;
         let agent = find::agent(&master, agent_id).await?;
         Ok::<_, Failure>((master, agent))
     };
-    let (master, agent) = found.await.map_err(|failure| Interrupted::Read(failure.to_string()))?;
+    let (master, agent) = found.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
     let sink = if request.path == "stderr" { follow::stderr() } else { follow::stdout() };
-    let sink = sink.map_err(Interrupted::Write)?;
+    let sink = sink.map_err(CopyError::Write)?;
     follow::copy(Source { master, agent, request }, sink, over).await
 }

@@ -15,8 +15,8 @@ use crate::run::batch::{Batch, Transition};
 use crate::run::ending::{FAILED, exit_code, failure_message};
 use crate::run::output::Output;
 use crate::run::shortage::Shortage;
-use crate::run::summary::{Detached, Summary};
-use crate::waiting::{Waiting, obstacle};
+use crate::run::summary::{DetachedTask, Summary};
+use crate::waiting::{WaitingTasks, unschedulable_reason};
 
 /// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
 const KILL_AGAIN: Duration = Duration::from_secs(5);
@@ -89,15 +89,15 @@ impl<'r> Runner<'r> {
     }
 
     pub(crate) async fn run(mut self) -> Result<u8, Failure> {
-        let outcome = self.until_over().await;
+        let outcome = self.run_to_completion().await;
         match outcome {
-            Ok(Over::Finished) => {
+            Ok(RunOutcome::Finished) => {
                 let code = self.report().await?;
                 self.teardown().await;
                 Ok(code)
             }
-            Ok(Over::Detached) => self.leave().await,
-            Ok(Over::GivenUp(code)) => {
+            Ok(RunOutcome::Detached) => self.leave().await,
+            Ok(RunOutcome::GivenUp(code)) => {
                 warn(
                     "exiting without waiting; the master will kill any tasks that are still running",
                 );
@@ -112,13 +112,13 @@ impl<'r> Runner<'r> {
         }
     }
 
-    async fn until_over(&mut self) -> Result<Over, Failure> {
+    async fn run_to_completion(&mut self) -> Result<RunOutcome, Failure> {
         loop {
             if self.arguments.detach && self.ending_with.is_none() && self.batch.has_started() {
-                return Ok(Over::Detached);
+                return Ok(RunOutcome::Detached);
             }
             if self.batch.is_finished() {
-                return Ok(Over::Finished);
+                return Ok(RunOutcome::Finished);
             }
             let far = Instant::now() + EXPLAIN_AGAIN;
             // All arms are cancel-safe: no event or signal is lost when another arm completes first.
@@ -126,7 +126,7 @@ impl<'r> Runner<'r> {
                 event = self.events.next() => self.handle(event).await?,
                 signal = self.interrupts.next() => {
                     if self.ending_with.is_some() {
-                        return Ok(Over::GivenUp(128 + signal));
+                        return Ok(RunOutcome::GivenUp(128 + signal));
                     }
                     note("stopping the task; press Ctrl-C again to exit without waiting");
                     self.end_tasks(128 + signal).await;
@@ -160,15 +160,15 @@ impl<'r> Runner<'r> {
         if let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
-            text.push_str(&format!("\n  {}", obstacle(&agents.agents, &demand)));
+            text.push_str(&format!("\n  {}", unschedulable_reason(&agents.agents, &demand)));
         }
         warn(&text);
-        self.tell_waiting(Waiting { count, demand }.tell(self.framework.clone())).await;
+        self.update_labels(WaitingTasks { count, demand }.add_labels(self.framework.clone())).await;
         self.is_waiting_told = true;
     }
 
     /// Updates the framework's labels. They are only informational, so errors are ignored.
-    async fn tell_waiting(&self, framework: Framework) {
+    async fn update_labels(&self, framework: Framework) {
         let _ = self.calls.update_framework(framework, Vec::new(), None).await;
     }
 
@@ -179,7 +179,7 @@ impl<'r> Runner<'r> {
 
     async fn handle(&mut self, event: Result<Event, SubscriptionEnd>) -> Result<(), Failure> {
         match event {
-            Ok(Event::Offers(offers)) => self.consider(&offers).await,
+            Ok(Event::Offers(offers)) => self.handle_offers(&offers).await,
             Ok(Event::Update(status)) => {
                 self.take(&status).await;
                 Ok(())
@@ -212,7 +212,7 @@ impl<'r> Runner<'r> {
         }
     }
 
-    async fn consider(&mut self, offers: &[Offer]) -> Result<(), Failure> {
+    async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
         for offer in offers {
             let placed = self.batch.place(offer);
             if placed.is_empty() {
@@ -237,7 +237,7 @@ impl<'r> Runner<'r> {
             }
             if !self.batch.is_waiting() {
                 if std::mem::take(&mut self.is_waiting_told) {
-                    self.tell_waiting(self.framework.clone()).await;
+                    self.update_labels(self.framework.clone()).await;
                 }
                 let _ = self.calls.suppress(Vec::new()).await;
             }
@@ -352,8 +352,8 @@ impl<'r> Runner<'r> {
         if let Err(error) = self.events.settle().await {
             warn(&format!("could not acknowledge the last status update: {error}"));
         }
-        let rows: Vec<Detached> = (0..self.batch.len())
-            .map(|at| Detached {
+        let rows: Vec<DetachedTask> = (0..self.batch.len())
+            .map(|at| DetachedTask {
                 task_id: self.batch.task(at).id().to_owned(),
                 framework_id: self.calls.framework_id().value.clone(),
                 agent_id: self.batch.agent_id(at).map(|id| id.value.clone()),
@@ -392,7 +392,7 @@ impl<'r> Runner<'r> {
     }
 }
 
-enum Over {
+enum RunOutcome {
     Finished,
     Detached,
     /// A second interrupt ended the run before its tasks had ended.

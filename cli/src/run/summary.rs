@@ -74,13 +74,13 @@ impl Summary {
 
 /// The JSON form of a task that was left running.
 #[derive(Debug, Serialize)]
-pub(crate) struct Detached {
+pub(crate) struct DetachedTask {
     pub(crate) task_id: String,
     pub(crate) framework_id: String,
     pub(crate) agent_id: Option<String>,
 }
 
-impl Row for Detached {
+impl Row for DetachedTask {
     const HEADINGS: &'static [&'static str] = &["TASK"];
 
     fn cells(&self) -> Vec<String> {

@@ -10,7 +10,7 @@ use crate::usage::figures::Figure;
 
 /// The JSON form of a denial. Fields that do not apply are null.
 #[derive(Debug, Serialize)]
-pub(crate) struct Refusal {
+pub(crate) struct DenialJson {
     /// Time of the denial, in seconds since 1970.
     timestamp: f64,
     /// Process id on the agent's host.
@@ -30,10 +30,10 @@ pub(crate) struct Refusal {
     access: Option<String>,
 }
 
-impl Refusal {
+impl DenialJson {
     /// Converts a denial. Returns `None` for a kind that this version does not know.
     pub(crate) fn new(denial: &Denial) -> Option<Self> {
-        let refusal = Refusal {
+        let refusal = DenialJson {
             timestamp: denial.timestamp,
             process: denial.process,
             command: denial.command.clone(),
@@ -57,7 +57,7 @@ impl Refusal {
             17 => "udp".to_owned(),
             other => format!("protocol {other}"),
         };
-        Refusal {
+        DenialJson {
             call: match denial.way() {
                 Way::Bind => "bind",
                 Way::BindEphemeral => "bind-ephemeral",
@@ -78,7 +78,7 @@ impl Refusal {
     fn of_device(self, denial: &DeviceDenial) -> Self {
         let kind = if denial.block { 'b' } else { 'c' };
         let asked = [(denial.read, 'r'), (denial.write, 'w'), (denial.mknod, 'm')];
-        Refusal {
+        DenialJson {
             call: if denial.mknod { "mknod" } else { "open" },
             device: Some(format!("{kind} {}:{}", denial.major, denial.minor)),
             access: Some(asked.into_iter().filter_map(|(asked, c)| asked.then_some(c)).collect()),
@@ -133,7 +133,7 @@ mod tests {
             enforced,
             what: Some(what),
         };
-        Refusal::new(&denial).expect("a refusal").line(107.5).cells().remove(1)
+        DenialJson::new(&denial).expect("a refusal").line(107.5).cells().remove(1)
     }
 
     fn port(way: Way, port: u32) -> What {

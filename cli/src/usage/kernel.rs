@@ -68,7 +68,7 @@ impl Kernel {
         let delays = scheduler.map_or_else(Vec::new, |of| of.run_delays.clone());
         let latest = before
             .and_then(|(before, _)| before.scheduler.as_ref())
-            .and_then(|before| grown(&delays, &before.run_delays))
+            .and_then(|before| histogram_delta(&delays, &before.run_delays))
             .and_then(|delays| quantile_ns(&delays, 0.99));
         Kernel {
             net_in_bytes: received(now),
@@ -280,7 +280,7 @@ fn flows(of: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
 }
 
 /// Subtracts `before` from a histogram. Returns `None` if their buckets differ.
-fn grown(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>> {
+fn histogram_delta(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>> {
     let same = now.len() == before.len()
         && now.iter().zip(before).all(|(now, before)| now.below_ns == before.below_ns);
     let bucket = |(now, before): (&DelayBucket, &DelayBucket)| DelayBucket {

@@ -20,7 +20,7 @@ const AT_ONCE: usize = 64;
 type Key = (String, String);
 
 /// An agent's response, with the connection to reuse.
-type Answer = Result<(Agent, StatisticsResponse), OperatorError>;
+type PollResult = Result<(Agent, StatisticsResponse), OperatorError>;
 
 /// Connections and measurements from the previous poll.
 #[derive(Debug, Default)]
@@ -100,7 +100,7 @@ impl Poller {
 
     fn take(
         &mut self,
-        (place, answer): (AgentRef, Option<Answer>),
+        (place, answer): (AgentRef, Option<PollResult>),
         before: &mut HashMap<Key, TaskStatistics>,
         seen: &mut Sample,
     ) {
@@ -128,7 +128,7 @@ impl Poller {
 
 /// Fetches an agent's task statistics over the existing connection `known`. If there is no such connection or the call
 /// fails, gets a new access token from the master and reconnects.
-async fn ask(known: Option<Agent>, master: &Master, agent: &get_agents::Agent) -> Answer {
+async fn ask(known: Option<Agent>, master: &Master, agent: &get_agents::Agent) -> PollResult {
     if let Some(agent) = known
         && let Ok(told) = agent.statistics(None).await
     {

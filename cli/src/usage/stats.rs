@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::find;
 use crate::output::{self, Format};
 use crate::quantity::parse_duration;
-use crate::usage::denial::Refusal;
+use crate::usage::denial::DenialJson;
 use crate::usage::figures::{AgentRef, Figure, Figures};
 
 #[derive(Debug, clap::Args)]
@@ -64,14 +64,14 @@ struct Report {
     #[serde(flatten)]
     figures: Figures,
     /// Most recent denials, oldest first.
-    recent_denials: Vec<Refusal>,
+    recent_denials: Vec<DenialJson>,
     /// The eBPF features that are off on the task's agent. They explain why some values are null or estimated.
-    features_off: Vec<Off>,
+    features_off: Vec<DisabledFeature>,
 }
 
 /// An eBPF feature that is off on the task's agent.
 #[derive(Debug, Serialize)]
-struct Off {
+struct DisabledFeature {
     name: String,
     reason: String,
     instead: String,
@@ -84,14 +84,14 @@ impl Report {
         place: &AgentRef,
     ) -> Option<Self> {
         let task = now.tasks.first()?;
-        let off = |off: &FeatureOff| Off {
+        let off = |off: &FeatureOff| DisabledFeature {
             name: off.name.clone(),
             reason: off.reason.clone(),
             instead: off.instead.clone(),
         };
         Some(Report {
             figures: Figures::new(task, before, place),
-            recent_denials: task.denials.iter().filter_map(Refusal::new).collect(),
+            recent_denials: task.denials.iter().filter_map(DenialJson::new).collect(),
             features_off: now.features_off.iter().map(off).collect(),
         })
     }
@@ -100,14 +100,14 @@ impl Report {
         let mut lines = self.figures.lines();
         let now = self.figures.timestamp();
         lines.extend(self.recent_denials.iter().map(|denial| denial.line(now)));
-        lines.extend(self.features_off.iter().map(Off::line));
+        lines.extend(self.features_off.iter().map(DisabledFeature::line));
         lines
     }
 }
 
-impl Off {
+impl DisabledFeature {
     fn line(&self) -> Figure {
-        let Off { name, reason, instead } = self;
+        let DisabledFeature { name, reason, instead } = self;
         Figure::new("off", format!("{name}: {instead}, because {reason}"))
     }
 }

@@ -79,17 +79,17 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
 impl Sort {
     fn order(self, tasks: &mut [Figures]) {
         match self {
-            Sort::Cpus => most_first(tasks, Figures::cpus),
+            Sort::Cpus => sort_descending(tasks, Figures::cpus),
             Sort::Mem => tasks.sort_by_key(|task| Reverse(task.mem_bytes())),
-            Sort::Net => most_first(tasks, |task| task.kernel().net_per_second()),
-            Sort::Io => most_first(tasks, |task| task.kernel().block_per_second()),
-            Sort::Denials => most_first(tasks, |task| task.denials() as f64),
+            Sort::Net => sort_descending(tasks, |task| task.kernel().net_per_second()),
+            Sort::Io => sort_descending(tasks, |task| task.kernel().block_per_second()),
+            Sort::Denials => sort_descending(tasks, |task| task.denials() as f64),
             Sort::Task => tasks.sort_by(|a, b| a.task_id().cmp(b.task_id())),
         }
     }
 }
 
-fn most_first(tasks: &mut [Figures], amount: impl Fn(&Figures) -> f64) {
+fn sort_descending(tasks: &mut [Figures], amount: impl Fn(&Figures) -> f64) {
     tasks
         .sort_by(|a, b| amount(b).total_cmp(&amount(a)).then_with(|| a.task_id().cmp(b.task_id())));
 }

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// An event that the fake master observed.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Seen {
+pub enum MasterObservation {
     Subscribed(v1::FrameworkInfo),
     Launched(Box<TaskInfo>),
     Declined,
@@ -33,7 +33,7 @@ pub enum Seen {
 
 pub struct FakeCluster {
     pub master: String,
-    pub seen: mpsc::UnboundedReceiver<Seen>,
+    pub seen: mpsc::UnboundedReceiver<MasterObservation>,
 }
 
 impl FakeCluster {
@@ -56,7 +56,10 @@ impl FakeCluster {
     }
 
     /// Waits for the next event that `pick` accepts.
-    pub async fn wait_for<T>(&mut self, mut pick: impl FnMut(&Seen) -> Option<T>) -> T {
+    pub async fn wait_for<T>(
+        &mut self,
+        mut pick: impl FnMut(&MasterObservation) -> Option<T>,
+    ) -> T {
         loop {
             let seen = self.seen.recv().await.expect("the cluster runs");
             if let Some(picked) = pick(&seen) {
@@ -78,10 +81,10 @@ async fn serve(
 
 struct FakeScheduler {
     cpus: f64,
-    seen: mpsc::UnboundedSender<Seen>,
+    seen: mpsc::UnboundedSender<MasterObservation>,
 }
 
-type Answers = mpsc::Sender<Result<ConnectResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<ConnectResponse, Status>>;
 
 #[tonic::async_trait]
 impl Scheduler for FakeScheduler {
@@ -111,7 +114,7 @@ impl Scheduler for FakeScheduler {
                     .await;
                 subscription.handle(call).await;
             }
-            subscription.saw(Seen::Left);
+            subscription.saw(MasterObservation::Left);
         });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -119,14 +122,14 @@ impl Scheduler for FakeScheduler {
 
 struct Subscription {
     cpus: f64,
-    seen: mpsc::UnboundedSender<Seen>,
-    answers: Answers,
+    seen: mpsc::UnboundedSender<MasterObservation>,
+    answers: ResponseSender,
     /// Tasks that run until they are killed.
     tasks: HashMap<String, TaskInfo>,
 }
 
 impl Subscription {
-    fn saw(&self, seen: Seen) {
+    fn saw(&self, seen: MasterObservation) {
         // Ignore the error: the test may have finished and dropped the receiver.
         let _ = self.seen.send(seen);
     }
@@ -143,7 +146,7 @@ impl Subscription {
         match call.r#type() {
             call::Type::Subscribe => {
                 let subscribe = call.subscribe.expect("body");
-                self.saw(Seen::Subscribed(subscribe.framework_info));
+                self.saw(MasterObservation::Subscribed(subscribe.framework_info));
                 let subscribed = event::Subscribed {
                     framework_id: v1::FrameworkId { value: "framework-1".to_owned() },
                     ..Default::default()
@@ -160,16 +163,16 @@ impl Subscription {
                 }
                 self.offer().await;
             }
-            call::Type::Decline => self.saw(Seen::Declined),
+            call::Type::Decline => self.saw(MasterObservation::Declined),
             call::Type::Kill => {
                 let id = call.kill.expect("body").task_id.value;
-                self.saw(Seen::Killed(id.clone()));
+                self.saw(MasterObservation::Killed(id.clone()));
                 if let Some(task) = self.tasks.remove(&id) {
                     let ending = Termination { signal: Some(15), ..Default::default() };
                     self.update(&task, TaskState::TaskKilled, Some(ending), None).await;
                 }
             }
-            call::Type::Teardown => self.saw(Seen::TornDown),
+            call::Type::Teardown => self.saw(MasterObservation::TornDown),
             _ => {}
         }
     }
@@ -193,7 +196,7 @@ impl Subscription {
     }
 
     async fn launch(&mut self, task: TaskInfo) {
-        self.saw(Seen::Launched(Box::new(task.clone())));
+        self.saw(MasterObservation::Launched(Box::new(task.clone())));
         let arguments = task.command.clone().expect("command").arguments;
         let number = arguments.get(1).map(|number| number.parse().expect("a number"));
         self.update(&task, TaskState::TaskRunning, None, None).await;

@@ -8,7 +8,7 @@ use mezzo_sdk::v1::TaskInfo;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::fake_cluster::{FakeCluster, Seen};
+use crate::fake_cluster::{FakeCluster, MasterObservation};
 
 fn start(cluster: &FakeCluster, arguments: &[&str]) -> Child {
     Command::new(env!("CARGO_BIN_EXE_mezzo"))
@@ -36,15 +36,15 @@ fn interrupt(child: &Child) {
         .expect("the process should accept the signal");
 }
 
-fn launched(seen: &Seen) -> Option<TaskInfo> {
+fn launched(seen: &MasterObservation) -> Option<TaskInfo> {
     match seen {
-        Seen::Launched(task) => Some(task.as_ref().clone()),
+        MasterObservation::Launched(task) => Some(task.as_ref().clone()),
         _ => None,
     }
 }
 
-fn torn_down(seen: &Seen) -> Option<()> {
-    (*seen == Seen::TornDown).then_some(())
+fn torn_down(seen: &MasterObservation) -> Option<()> {
+    (*seen == MasterObservation::TornDown).then_some(())
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn sends_requested_settings_to_master() {
     let child = start(&cluster, &arguments);
     let framework = cluster
         .wait_for(|seen| match seen {
-            Seen::Subscribed(info) => Some(info.clone()),
+            MasterObservation::Subscribed(info) => Some(info.clone()),
             _ => None,
         })
         .await;
@@ -136,7 +136,7 @@ async fn an_interrupt_kills_the_task_and_waits_for_its_end() {
     interrupt(&child);
     let killed = cluster
         .wait_for(|seen| match seen {
-            Seen::Killed(id) => Some(id.clone()),
+            MasterObservation::Killed(id) => Some(id.clone()),
             _ => None,
         })
         .await;
@@ -162,8 +162,8 @@ async fn a_detached_run_prints_the_id_and_leaves_the_framework_in_place() {
     assert_eq!((status, stdout.as_str()), (Some(0), "t\n"), "{stderr}");
     cluster
         .wait_for(|seen| {
-            assert_ne!(*seen, Seen::TornDown);
-            (*seen == Seen::Left).then_some(())
+            assert_ne!(*seen, MasterObservation::TornDown);
+            (*seen == MasterObservation::Left).then_some(())
         })
         .await;
 }
