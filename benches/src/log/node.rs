@@ -113,7 +113,7 @@ fn begin(order: &str, log: &Log, running: &CurrentRun) -> Result<()> {
             let mut placements = Placements::new()?;
             (Box::new(move || placements.accept()), window, ms)
         }
-        _ => bail!("unknown command; expected `one`, `many` or `place` with its numbers"),
+        _ => bail!("unknown command; expected `one`, `many` or `place`, followed by numbers"),
     };
     // Hold the lock while proposing, so that no commit is handled until all `window` entries have been proposed.
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);

@@ -32,7 +32,7 @@ enum Caller {
     Others,
 }
 
-/// The loop's end of the channels.
+/// Receiving side of the event loop's channels.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     calls: mpsc::Receiver<Message>,

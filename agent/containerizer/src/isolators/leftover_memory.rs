@@ -44,8 +44,7 @@ impl<C> LeftoverMemory<C> {
         account.unmarked.insert(id.clone(), handle);
     }
 
-    /// Removes an ended container, and adds the `bytes` of shared memory that it left allocated to its principal's
-    /// total. A repeated call changes nothing.
+    /// Removes an ended container that left `bytes` of shared memory behind, and charges them to its principal. A repeated call changes nothing.
     pub(super) fn remove(&mut self, principal: &str, id: &ContainerId, bytes: u64) {
         let Some(account) = self.by_principal.get_mut(principal) else { return };
         if account.containers.remove(id) {

@@ -4,7 +4,7 @@
 //!
 //! 1. A layer has empty files after a power loss (containerd#5854).
 //! 2. Garbage collection removes the data of a running pull (containerd#3787).
-//! 3. Equal pulls, or a repeated digest, hang (containerd#1041, MESOS-6654).
+//! 3. A pull hangs if the same image is pulled concurrently, or lists a layer twice (containerd#1041, MESOS-6654).
 //! 4. The mount options of many layers are truncated (containerd#2153). The launcher tests this.
 //! 5. Credentials go to a foreign host (CVE-2020-15157), or are not sent at all (MESOS-9967).
 //! 6. Garbage collection forgets images after a restart, or removes an image in use (nomad#26452).

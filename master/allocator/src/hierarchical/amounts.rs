@@ -142,8 +142,8 @@ impl Weight {
 /// The cluster's total resources. A role's share of a resource is the amount that it holds divided by this total.
 ///
 /// Shares are deterministic although they are floating-point numbers. Amounts are added as integers, and only the final
-/// division is rounded. It rounds identically on every machine, and equal fractions give equal results while totals are
-/// below 2^53 thousandths.
+/// division is rounded. That rounding is the same on every machine. Amounts are stored in thousandths, and equal
+/// fractions give equal shares as long as the stored totals are below 2^53.
 #[derive(Debug)]
 pub(super) struct Cluster {
     total: Amounts,

@@ -147,8 +147,8 @@ impl OfferFilters {
         }
     }
 
-    /// Updates `by`, the index of agents by client (a framework in a role): removes the agent from it if the client has
-    /// no decline filter left on that agent.
+    /// Removes `agent` from the client's list of filtered agents, unless the client still has a filter on that agent. A
+    /// client is a framework in a role.
     fn settle(&mut self, client: NodeId, agent: AgentNo) {
         if self.on.get(agent.at()).is_some_and(|all| !of(all, client).is_empty()) {
             return;

@@ -37,8 +37,8 @@ pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), String> {
                 let value = quantity.value;
                 if !(value == 0.0 || value.is_normal() && value > 0.0) {
                     return Err(format!(
-                        "{field} has {value} of '{name}': the amount must be zero or a positive \
-                         number"
+                        "invalid amount {value} for resource '{name}' in {field}: must be zero or a \
+                         positive number"
                     ));
                 }
             }
