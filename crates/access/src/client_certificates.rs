@@ -104,7 +104,8 @@ mod tests {
         let check = |certificate, chain| {
             verifier.verify_client_cert(&certificate, chain, UnixTime::now()).map(drop)
         };
-        let error = check(of(&*others[0]), &chain).expect_err("too many");
+        let error =
+            check(of(&*others[0]), &chain).expect_err("the certificate chain should be too long");
         assert!(error.to_string().contains("sent 10 certificates"), "{error}");
         check(of(&*root), &chain[..INTERMEDIATES_MAX]).expect("signed by the authority");
     }

@@ -286,7 +286,10 @@ mod tests {
             guesses.spawn(async move {
                 begun.fetch_add(1, Ordering::Relaxed);
                 let shown = Credential::new("a", number.to_string());
-                let refused = credentials.confirm(&shown, None).await.expect_err("it is wrong");
+                let refused = credentials
+                    .confirm(&shown, None)
+                    .await
+                    .expect_err("a wrong secret should be refused");
                 checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }

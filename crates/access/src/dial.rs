@@ -90,7 +90,7 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = server.local_addr().expect("an address").port();
         let name = format!("localhost:{port}");
-        if lookup_host(&name).await.expect("is known").count() == 1 {
+        if lookup_host(&name).await.expect("localhost should resolve").count() == 1 {
             // `localhost` has only an IPv4 address on this machine, so the choice between addresses cannot be tested.
             dial(&name).await.expect("connects");
             return;

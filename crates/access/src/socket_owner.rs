@@ -240,7 +240,7 @@ mod tests {
             tokio::task::yield_now().await;
             drop(listener);
         });
-        let error = owner.expect_err("it is closed");
+        let error = owner.expect_err("the lookup should fail for a closed socket");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     }
 

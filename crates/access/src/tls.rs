@@ -260,7 +260,7 @@ mod tests {
             [("m1:5050", "m1"), ("10.0.0.1:1", "10.0.0.1"), ("[::1]:5050", "::1")]
         {
             assert_eq!(host(address), name);
-            ServerName::try_from(name.to_owned()).expect("a name of a certificate");
+            ServerName::try_from(name.to_owned()).expect("the host should be a valid server name");
         }
     }
 

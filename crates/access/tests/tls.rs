@@ -23,7 +23,8 @@ struct Authority {
 impl Authority {
     fn new(name: &str) -> Self {
         let key = KeyPair::generate().expect("a key");
-        let mut about = CertificateParams::new(Vec::new()).expect("sound");
+        let mut about =
+            CertificateParams::new(Vec::new()).expect("the TLS settings should be valid");
         about.distinguished_name.push(DnType::CommonName, name);
         about.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let directory = TempDir::new().expect("a directory");
@@ -39,7 +40,8 @@ impl Authority {
     /// Issues or replaces the certificate of `principal` for `host`.
     fn certify(&self, principal: &str, host: &str, last_year: i32) -> IdentityFlags {
         let key = KeyPair::generate().expect("a key");
-        let mut about = CertificateParams::new(vec![host.to_owned()]).expect("sound");
+        let mut about = CertificateParams::new(vec![host.to_owned()])
+            .expect("the TLS settings should be valid");
         about.distinguished_name.push(DnType::CommonName, principal);
         about.not_after = rcgen::date_time_ymd(last_year, 1, 1);
         let certificate = about.signed_by(&key, &self.issuer).expect("signs");
@@ -61,7 +63,7 @@ impl Authority {
 }
 
 fn identity(flags: &IdentityFlags) -> Identity {
-    Identity::read(flags).expect("sound")
+    Identity::read(flags).expect("the TLS settings should be valid")
 }
 
 /// Connects the client to the server. Returns the principal that the server sees, or the error.
@@ -107,7 +109,7 @@ async fn server_checks_the_certificate_of_every_connection() {
     let ours = Authority::new("ours");
     let client = identity(&ours.certify("ops", "127.0.0.1", 4000));
     let server = identity(&ours.certify("agent", "127.0.0.1", 4000));
-    let server = Acceptor::new(&server).expect("it has a certificate");
+    let server = Acceptor::new(&server).expect("the identity should have a certificate");
     // `meet` panics if the second connection resumes the session of the first.
     for _ in 0..2 {
         assert!(meet(&server, &client).await.expect("connects").is_some());
@@ -119,27 +121,33 @@ async fn an_agent_cannot_pretend_to_be_a_master() {
     let ours = Authority::new("ours");
     let client = identity(&ours.certify("agent-1", "127.0.0.1", 4000));
     let impostor = identity(&ours.certify("agent-2", "127.0.0.1", 4000));
-    let impostor = Acceptor::new(&impostor).expect("it has a certificate");
-    meet_as(ServerKind::Agent, &impostor, &client).await.expect("it is an agent");
-    let said = meet_as(ServerKind::Master, &impostor, &client).await.expect_err("it is no master");
+    let impostor = Acceptor::new(&impostor).expect("the identity should have a certificate");
+    meet_as(ServerKind::Agent, &impostor, &client)
+        .await
+        .expect("the server should be accepted as an agent");
+    let said = meet_as(ServerKind::Master, &impostor, &client)
+        .await
+        .expect_err("an agent should not be accepted as a master");
     assert!(said.contains(MASTER_NAME), "{said}");
 
     // A master's certificate is valid at any address.
     let master = identity(&ours.certify("master", MASTER_NAME, 4000));
-    let master = Acceptor::new(&master).expect("it has a certificate");
-    meet_as(ServerKind::Master, &master, &client).await.expect("it is a master");
+    let master = Acceptor::new(&master).expect("the identity should have a certificate");
+    meet_as(ServerKind::Master, &master, &client)
+        .await
+        .expect("the server should be accepted as a master");
     let mut flags = ours.certify("agent-1", "127.0.0.1", 4000);
     flags.tls_master_name = Some("masters.example.org".into());
     meet_as(ServerKind::Master, &master, &identity(&flags))
         .await
-        .expect_err("named otherwise here");
+        .expect_err("a master with another name should be refused");
 }
 
 #[tokio::test]
 async fn server_recognizes_master_by_dns_name_only() {
     let ours = Authority::new("ours");
     let server = identity(&ours.certify("server", MASTER_NAME, 4000));
-    let server = Acceptor::new(&server).expect("it has a certificate");
+    let server = Acceptor::new(&server).expect("the identity should have a certificate");
     for (principal, host, is_master) in [("m", MASTER_NAME, true), ("master", "m1.test", false)] {
         let client = identity(&ours.certify(principal, host, 4000));
         let certified = meet_as(ServerKind::Master, &server, &client).await.expect("connects");
@@ -152,7 +160,7 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
     let (ours, others) = (Authority::new("ours"), Authority::new("others"));
     let server = identity(&ours.certify("master", "127.0.0.1", 4000));
     assert_eq!(server.principal(true), Some(Principal("master".into())));
-    let server = Acceptor::new(&server).expect("it has a certificate");
+    let server = Acceptor::new(&server).expect("the identity should have a certificate");
     let agent = identity(&ours.certify("agent", "127.0.0.1", 4000));
     assert_eq!(meet(&server, &agent).await, Ok(Some(Principal("agent".into()))));
     assert_eq!(meet(&server, &identity(&ours.nobody())).await, Ok(None));
@@ -169,7 +177,9 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
     // The server rejects the client certificate. In TLS 1.3 the client learns this after the handshake.
     let mut forged = others.certify("agent", "127.0.0.1", 4000);
     forged.tls_ca = Some(ours.path("ca.pem"));
-    meet(&server, &identity(&forged)).await.expect_err("signed by others");
+    meet(&server, &identity(&forged))
+        .await
+        .expect_err("a certificate from another CA should be refused");
 }
 
 #[tokio::test]
@@ -192,7 +202,7 @@ async fn plaintext_client_gets_http_error() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let mut client =
         TcpStream::connect(listener.local_addr().expect("known")).await.expect("connects");
-    client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("says");
+    client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("the request should be sent");
     let (stream, _) = listener.accept().await.expect("a client");
     server
         .expect("a server")
@@ -214,7 +224,10 @@ fn errors_name_the_invalid_file() {
     let flags = authority.certify("master", "127.0.0.1", 4000);
     let read = |path: &Path, flags: &IdentityFlags| {
         std::fs::write(path, "nothing").expect("written");
-        Identity::read(flags).map(drop).expect_err("of no use").to_string()
+        Identity::read(flags)
+            .map(drop)
+            .expect_err("the invalid file should be rejected")
+            .to_string()
     };
     let key = flags.tls_key.clone().expect("named");
     assert!(read(&key, &flags).contains("no private key in"));

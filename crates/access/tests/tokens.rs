@@ -107,7 +107,11 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     }
     let header = json!({ "alg": "HS256", "crit": ["device"], "device": "phone" }).to_string();
     let with_extension = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims.to_string()));
-    assert_eq!(shown(&sign(&with_extension)), None, "its critical extension is unknown");
+    assert_eq!(
+        shown(&sign(&with_extension)),
+        None,
+        "a token with an unknown critical extension should be rejected"
+    );
     let good = hs256(&claims);
     let (signed, _) = good.rsplit_once('.').expect("three parts");
     assert_eq!(shown(signed), None);
