@@ -249,7 +249,7 @@ mod tests {
         let other = read(Body::from(vec![b'y'; 200_000]))
             .await
             .expect("the new request gets the stalled body's memory");
-        let error = first.await.expect_err("it has waited longest");
+        let error = first.await.expect_err("the oldest request should be evicted");
         assert_eq!(error.status(), StatusCode::REQUEST_TIMEOUT, "{error}");
         assert!(error.to_string().contains("stalled after 200000 bytes"), "{error}");
         assert!(futures::poll!(&mut second).is_pending(), "the budget has enough memory");

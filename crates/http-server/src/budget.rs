@@ -125,15 +125,15 @@ mod tests {
     async fn large_charge_is_held_until_dropped() {
         let budget = Budget::new(1024 * 1024);
         let first = budget.charge(700_000).expect("room");
-        let error = budget.charge(700_000).expect_err("no room");
+        let error = budget.charge(700_000).expect_err("the charge should exceed the budget");
         assert!(error.to_string().contains("1048576 bytes"), "{error}");
         let mut free = budget.charge(FREE_BYTES).expect("free");
         free.grow(&budget, FREE_BYTES + 1).await.expect("a small charge fits");
-        free.grow(&budget, 1_000_000).await.expect_err("no room for a large one");
+        free.grow(&budget, 1_000_000).await.expect_err("a large charge should not fit");
         drop(first);
         free.grow(&budget, 500_000).await.expect("room");
         drop(free);
         budget.charge(1024 * 1024).expect("the whole budget is free");
-        budget.charge(usize::MAX).expect_err("more than there is");
+        budget.charge(usize::MAX).expect_err("the charge should exceed the whole budget");
     }
 }

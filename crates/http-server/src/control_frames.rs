@@ -176,7 +176,10 @@ mod tests {
         let mut frames = connection(now);
         assert!(!frames.received(now, &frame(PING, 8).repeat(BURST as usize)));
         frames.sent(64 * 5000);
-        assert!(!frames.received(now, &frame(PING, 8).repeat(5000)), "as many as it was sent");
+        assert!(
+            !frames.received(now, &frame(PING, 8).repeat(5000)),
+            "the peer may send pings in proportion to the data sent to it"
+        );
         let later = now + Duration::from_secs(2);
         assert!(!frames.received(later, &frame(PING, 8).repeat(200)));
         assert!(frames.received(later, &frame(PING, 8)));

@@ -316,7 +316,9 @@ mod tests {
             match futures::poll!(frames.frame()) {
                 Poll::Pending => assert!(!is_given_up),
                 Poll::Ready(frame) => {
-                    let error = frame.expect("an error").expect_err("given up");
+                    let error = frame
+                        .expect("an error")
+                        .expect_err("the stalled message should be evicted");
                     assert!(is_given_up && error.to_string().contains("stalled"), "{error}");
                 }
             }

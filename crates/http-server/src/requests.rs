@@ -169,7 +169,10 @@ mod tests {
             let longest = other.await.expect("all requests begin");
             // Each connection may start `BEGIN_PER_TURN` requests between two polls of the other task. Allow twice
             // that, because the runtime may run newly spawned tasks first.
-            assert!(longest <= 2 * CONNECTIONS * BEGIN_PER_TURN, "{longest} requests in between");
+            assert!(
+                longest <= 2 * CONNECTIONS * BEGIN_PER_TURN,
+                "{longest} requests began between two polls"
+            );
         });
     }
 

@@ -41,7 +41,9 @@ async fn stalled_handshake_times_out() {
     for said in [BEGINNING, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(said).await.unwrap();
-        let ended = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64])).await.expect("it is closed");
+        let ended = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64]))
+            .await
+            .expect("the server should close the connection");
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 }

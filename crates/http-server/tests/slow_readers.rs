@@ -95,7 +95,7 @@ async fn disconnects_non_reading_peer_after_bounded_output() {
     server.check_others().await;
     server.await_end_of_all().await;
     let made = server.made();
-    assert!((PIECE..2 * BUFFERED_BYTES_MAX).contains(&made), "{made} bytes were made");
+    assert!((PIECE..2 * BUFFERED_BYTES_MAX).contains(&made), "{made} bytes were produced");
     server.check_others().await;
     assert_eq!(server.made(), made, "nothing is produced for disconnected peers");
     drop(lazy);
@@ -218,7 +218,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
         taken += length;
     }
     server.check_others().await;
-    assert!(server.made() <= 65_535 + 3 * PIECE, "{} bytes were made", server.made());
+    assert!(server.made() <= 65_535 + 3 * PIECE, "{} bytes were produced", server.made());
     assert_eq!(server.limiter.open(), 1);
     drop(peer);
     server.await_end_of_all().await;

@@ -82,7 +82,7 @@ async fn limits_memory_of_unauthenticated_peers() {
         }
     };
     timeout(TEST_TIMEOUT, closed).await.expect("excess connections are closed");
-    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
+    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
@@ -104,9 +104,11 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     }
     let later = ask(address, "/events", Some(&ops)).await;
     assert_eq!(limiter.refused(), 0);
-    let ended = timeout(TEST_TIMEOUT, strangers[0].read(&mut [0; 64])).await.expect("it is closed");
+    let ended = timeout(TEST_TIMEOUT, strangers[0].read(&mut [0; 64]))
+        .await
+        .expect("the server should close the connection");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
+    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
     drop((later, events));
 }
