@@ -84,7 +84,7 @@ async fn resolver_returns_secret_or_error() {
         tokio::task::yield_now().await;
         tokio::spawn(async move { plugin::serve(&socket, policies).await });
     });
-    assert_eq!(known.expect("told"), "hello");
+    assert_eq!(known.expect("the secret should be resolved"), "hello");
     let refused = ask("other").await.expect_err("refused");
     assert_eq!(refused.to_string(), "role 'web' has no secret 'other'");
 }
