@@ -244,7 +244,7 @@ mod tests {
         std::thread::scope(|scope| {
             let blocked = scope.spawn(|| sender.send([event(1)]));
             drop(events);
-            blocked.join().expect("goes on");
+            blocked.join().expect("the sending thread should not panic");
         });
         assert!(sender.is_closed());
     }
@@ -257,7 +257,7 @@ mod tests {
             let mut waiting = std::pin::pin!(events.recv_many(&mut batch, 10));
             tokio::select! {
                 biased;
-                _ = &mut waiting => panic!("nothing is there"),
+                _ = &mut waiting => panic!("no event should be ready yet"),
                 () = std::future::ready(()) => {}
             }
         }
@@ -269,7 +269,7 @@ mod tests {
             let left = 5 - batch.len();
             assert!(events.recv_many(&mut batch, left).await > 0);
         }
-        drop(sending.join().expect("goes on"));
+        drop(sending.join().expect("the sending thread should not panic"));
         assert!(events.recv().await.is_some() && events.recv().await.is_some());
         assert!(events.recv().await.is_none());
         assert_eq!(events.recv_many(&mut batch, 10).await, 0);

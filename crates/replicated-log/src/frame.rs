@@ -224,18 +224,23 @@ mod tests {
     #[test]
     fn frames_round_trip() {
         let encoded = header().encode();
-        assert_eq!(decode(&encoded).expect("sound"), Frame::Header(header()));
+        assert_eq!(decode(&encoded).expect("the frame should decode"), Frame::Header(header()));
         let mut frame = records();
         put_record(&mut frame, 0, b"key", b"value");
         put_record(&mut frame, 1, b"", b"");
-        let Ok(Frame::Records(read)) = decode(&frame) else { panic!("sound") };
-        let read: Vec<_> = read.map(|record| record.expect("sound")).collect();
+        let Ok(Frame::Records(read)) = decode(&frame) else { panic!("the frame should decode") };
+        let read: Vec<_> = read.map(|record| record.expect("the frame should decode")).collect();
         assert_eq!(read, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
-        assert_eq!(decode(&rest(b"piece")).expect("sound"), Frame::Rest(b"piece"));
+        assert_eq!(
+            decode(&rest(b"piece")).expect("the frame should decode"),
+            Frame::Rest(b"piece")
+        );
         let mut checksum = Checksum { records: 2, ..Checksum::default() };
         checksum.add(&encoded);
         checksum.add(&frame);
-        let Ok(Frame::End { records, digest }) = decode(&end(&checksum)) else { panic!("sound") };
+        let Ok(Frame::End { records, digest }) = decode(&end(&checksum)) else {
+            panic!("the frame should decode")
+        };
         assert_eq!((records, digest), (2, checksum.digest()));
     }
 
@@ -253,8 +258,8 @@ mod tests {
                         assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
                     }
                     Ok(Frame::Header(header)) => assert!(header.families.len() < 2),
-                    Ok(Frame::Rest(_)) => panic!("a rest of {length} bytes"),
-                    Ok(Frame::End { .. }) => panic!("an end of {length} bytes"),
+                    Ok(Frame::Rest(_)) => panic!("{length} bytes decoded as a Rest frame"),
+                    Ok(Frame::End { .. }) => panic!("{length} bytes decoded as an End frame"),
                     Err(_) => {}
                 }
             }

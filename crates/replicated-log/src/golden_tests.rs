@@ -123,5 +123,5 @@ fn snapshot_encoding_is_stable() {
     let frames =
         [("header", &first), ("records", &pairs), ("rest", &rest), ("end", &frame::end(&checksum))];
     check(&frames.map(|(name, frame)| (format!("frame {name}"), hex(frame))));
-    assert_eq!(frame::decode(&first).expect("sound"), Frame::Header(header));
+    assert_eq!(frame::decode(&first).expect("the frame should decode"), Frame::Header(header));
 }

@@ -308,7 +308,7 @@ mod tests {
     fn batches_proposals_up_to_round_size() {
         let queue = Queue::default();
         for token in 0..3 {
-            queue.propose(proposal(token, ROUND_BYTES / 2)).expect("there is room");
+            queue.propose(proposal(token, ROUND_BYTES / 2)).expect("the queue should have room");
         }
         queue.applied(7);
         queue.applied(5);
@@ -330,11 +330,11 @@ mod tests {
             ProposeError::TooLarge { bytes: MAX_PAYLOAD_BYTES + 1, limit: MAX_PAYLOAD_BYTES };
         assert_eq!(queue.propose(proposal(0, MAX_PAYLOAD_BYTES + 1)), Err(too_large));
         for token in 0..4 {
-            queue.propose(proposal(token, MAX_PAYLOAD_BYTES)).expect("there is room");
+            queue.propose(proposal(token, MAX_PAYLOAD_BYTES)).expect("the queue should have room");
         }
         assert_eq!(queue.propose(proposal(4, 1)), Err(ProposeError::Full));
         assert_eq!(queue.take(None).expect("open").proposals.len(), 1);
-        queue.propose(proposal(4, 1)).expect("there is room again");
+        queue.propose(proposal(4, 1)).expect("the queue should have room again");
         queue.close();
         assert_eq!(queue.propose(proposal(5, 1)), Err(ProposeError::Stopped));
         assert!(queue.take(None).is_none());
@@ -344,7 +344,7 @@ mod tests {
     fn the_number_of_waiting_proposals_is_bounded() {
         let queue = Queue::default();
         for token in 0..MAX_QUEUED as u64 {
-            queue.propose(proposal(token, 1)).expect("there is room");
+            queue.propose(proposal(token, 1)).expect("the queue should have room");
         }
         assert_eq!(queue.propose(proposal(0, 1)), Err(ProposeError::Full));
     }

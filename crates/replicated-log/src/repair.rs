@@ -218,7 +218,7 @@ mod tests {
         let state = StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
         let store = open(&dir);
-        let mut node = Node::open(store.clone(), &config, 0).expect("founds");
+        let mut node = Node::open(store.clone(), &config, 0).expect("the node should start");
         let mut coming = entry(3, "");
         coming.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
         coming.set_entry_type(EntryType::EntryConfChange);
@@ -227,7 +227,7 @@ mod tests {
         append.entries = vec![entry(2, "one"), coming, entry(4, "two")];
         append.set_msg_type(MessageType::MsgAppend);
         node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("taken");
-        node.drive(&mut |_| {}).expect("goes on");
+        node.drive(&mut |_| {}).expect("the node should keep running");
         assert_eq!(node.status().learners, [4]);
         (saved(&store, FAMILIES[0]), saved(&store, FAMILIES[1]))
     }
@@ -236,7 +236,7 @@ mod tests {
     fn member_without_hard_state_becomes_new_single_node_group() {
         let (mut state, mut entries) = member();
         let (group, founding) = (state.get(GROUP).cloned(), state.get(FOUNDING_TAG).cloned());
-        state.remove(HARD_STATE).expect("it was there");
+        state.remove(HARD_STATE).expect("the hard state should exist");
         let (applied, lost) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
         assert!(lost.iter().any(|lost| lost.contains("record of the raft term")), "{lost:?}");
@@ -246,7 +246,10 @@ mod tests {
 
         let (payloads, term, status) = lead(state, entries, applied);
         assert_eq!(payloads, [b"one".to_vec(), b"two".to_vec()]);
-        assert!(term > 2 + TERMS_SKIPPED, "far above what is known: {term}");
+        assert!(
+            term > 2 + TERMS_SKIPPED,
+            "the term should be far above the last known term: {term}"
+        );
         assert_eq!((status.role, status.voters, status.learners), (Role::Leader, vec![2], vec![]));
     }
 
@@ -273,9 +276,9 @@ mod tests {
             }
             _ => {}
         };
-        node.drive(&mut emit).expect("goes on");
+        node.drive(&mut emit).expect("the node should keep running");
         node.campaign().expect("campaigns");
-        node.drive(&mut emit).expect("goes on");
+        node.drive(&mut emit).expect("the node should keep running");
         (payloads, term, node.status())
     }
 

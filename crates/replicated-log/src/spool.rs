@@ -312,8 +312,10 @@ mod tests {
         assert!(frames.iter().all(|frame| frame.len() <= MAX_FRAME_BYTES));
         let mut spool = Spool::begin(&store, &config, None, &frames[0]).expect("begins");
         let (end, between) = frames[1..].split_last().expect("an end");
-        assert!(between.iter().all(|frame| !spool.add(frame).expect("sound")));
-        assert!(spool.add(end).expect("sound"));
+        assert!(
+            between.iter().all(|frame| !spool.add(frame).expect("the frame should be accepted"))
+        );
+        assert!(spool.add(end).expect("the frame should be accepted"));
         let batch = spool.read(&store).expect("reads");
         store.write_and_sync(batch).expect("writes");
         for (key, value) in records {
@@ -347,10 +349,14 @@ mod tests {
         let sent = frames(&store, &older).expect("reads");
         let mut spool = Spool::begin(&store, &newer, None, &sent[0]).expect("begins");
         for frame in &sent[1..] {
-            spool.add(frame).expect("sound");
+            spool.add(frame).expect("the frame should be accepted");
         }
         store.write_and_sync(spool.read(&store).expect("reads")).expect("writes");
-        assert_eq!(store.get(LATER, "a").expect("reads"), None, "the older one has nothing there");
+        assert_eq!(
+            store.get(LATER, "a").expect("reads"),
+            None,
+            "the column family that the older node lacks should be empty"
+        );
         assert_eq!(store.get(STATE, "a").expect("reads"), Some(b"1".to_vec()));
     }
 

@@ -93,7 +93,11 @@ mod tests {
         assert_eq!(indexes(&tail, 2, 4, 100), None);
         assert_eq!(indexes(&tail, 3, 8, u64::MAX), Some(vec![3, 4, 5, 6, 7]));
         assert_eq!(indexes(&tail, 4, 8, 25), Some(vec![4, 5]));
-        assert_eq!(indexes(&tail, 4, 8, 0), Some(vec![4]), "one, however large");
+        assert_eq!(
+            indexes(&tail, 4, 8, 0),
+            Some(vec![4]),
+            "the first entry should be returned regardless of its size"
+        );
         tail.drop_to(4);
         tail.truncate(7);
         assert_eq!(indexes(&tail, 5, 7, u64::MAX), Some(vec![5, 6]));

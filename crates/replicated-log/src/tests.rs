@@ -55,7 +55,7 @@ impl Machine {
 
     fn drive(&mut self) {
         let mut events = Vec::new();
-        self.node.drive(&mut |effect| events.push(effect)).expect("goes on");
+        self.node.drive(&mut |effect| events.push(effect)).expect("the node should keep running");
         self.take(events);
         self.node.check_invariants();
     }
@@ -182,7 +182,10 @@ fn new_leader_overwrites_uncommitted_entries() {
         Message { from: 2, to: 1, term: 5, index: 1, log_term: 1, commit: 2, ..Message::default() };
     append.set_msg_type(MessageType::MsgAppend);
     append.entries.push(replacement);
-    machine.node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("raft takes it");
+    machine
+        .node
+        .step(None, &append.encode_to_vec(), &mut |_| {})
+        .expect("raft should accept the message");
     machine.drive();
     // Node 2 has committed an entry of term 5 at index 2. This node's two proposals are from an earlier term and can no
     // longer be committed, so both are dropped.
@@ -270,7 +273,7 @@ fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
             assert_eq!(Machine::start(copy.path(), 150).payloads(), expected(0..least + 1));
         }
     }
-    assert!(machine.node.status().first_index > 5, "compactions were among the steps");
+    assert!(machine.node.status().first_index > 5, "the steps should include compactions");
 }
 
 #[test]
@@ -359,7 +362,7 @@ fn opens_log_from_before_multi_node_support() {
     assert_eq!(machine.events, ["leader in 2"]);
     assert_eq!(machine.payloads(), expected(0..3));
     let group = machine.node.group();
-    assert!(group.is_some(), "it has an id from now on");
+    assert!(group.is_some(), "the group should now have an id");
     drop(machine);
     assert_eq!(Machine::start(dir.path(), u64::MAX).node.group(), group);
 }
@@ -392,17 +395,17 @@ fn rejects_invalid_founder_configuration() {
         state: Some(state.clone()),
         ..Config::new(node_id)
     };
-    drop(Node::open(open(dir.path()), &config(1), 0).expect("founds"));
+    drop(Node::open(open(dir.path()), &config(1), 0).expect("the node should start"));
     let error = Node::open(open(dir.path()), &config(2), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("belongs to node 1, not to node 2"), "{error}");
     // A node with an existing single-node log cannot be an initial member of a larger group, because it would mistake
     // its old entries for entries of that group's leader.
     let dir = TempDir::new().expect("a directory");
     let alone = Config { founders: vec![1], ..config(1) };
-    drop(Node::open(open(dir.path()), &alone, 0).expect("founds"));
+    drop(Node::open(open(dir.path()), &alone, 0).expect("the node should start"));
     let error = Node::open(open(dir.path()), &config(1), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("add them as learners"), "{error}");
-    drop(Node::open(open(dir.path()), &alone, 0).expect("goes on alone"));
+    drop(Node::open(open(dir.path()), &alone, 0).expect("the node should start alone"));
 }
 
 #[test]
@@ -413,13 +416,13 @@ fn rejects_messages_that_would_panic_raft() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
     let dir = TempDir::new().expect("a directory");
     let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(1) };
-    let mut node = Node::open(open(dir.path()), &config, 0).expect("founds");
+    let mut node = Node::open(open(dir.path()), &config, 0).expect("the node should start");
     let mut step = |kind: MessageType, change: &dyn Fn(&mut Message)| {
         let mut message = Message { to: 1, from: 2, term: 2, ..Message::default() };
         message.set_msg_type(kind);
         change(&mut message);
         let stepped = node.step(None, &message.encode_to_vec(), &mut |_| {});
-        node.drive(&mut |_| {}).expect("goes on");
+        node.drive(&mut |_| {}).expect("the node should keep running");
         stepped
     };
     let entry = |index, term| Entry { index, term, ..Entry::default() };
@@ -443,7 +446,7 @@ fn rejects_messages_that_would_panic_raft() {
         (MessageType::MsgAppendResponse, &|message| message.index = u64::MAX),
     ];
     for (at, (kind, change)) in refused.into_iter().enumerate() {
-        let error = step(kind, change).expect_err("not taken");
+        let error = step(kind, change).expect_err("the message should be rejected");
         assert!(matches!(error, crate::MessageError::Unsound { from: 2, .. }), "{at}: {error}");
     }
     step(MessageType::MsgAppend, &|message| {
@@ -454,11 +457,13 @@ fn rejects_messages_that_would_panic_raft() {
     assert_eq!((node.status().last_index, node.status().term), (3, 2));
     let mut heartbeat = Message { to: 1, from: 2, term: 2, ..Message::default() };
     heartbeat.set_msg_type(MessageType::MsgHeartbeat);
-    let error = node.step(Some(3), &heartbeat.encode_to_vec(), &mut |_| {}).expect_err("not taken");
+    let error = node
+        .step(Some(3), &heartbeat.encode_to_vec(), &mut |_| {})
+        .expect_err("the message should be rejected");
     assert!(error.to_string().contains("message of node 2 came from node 3"), "{error}");
     node.step(Some(2), &heartbeat.encode_to_vec(), &mut |_| {}).expect("taken");
     let many = [0x3a, 0].repeat((1 << 20) + 1);
-    let error = node.step(Some(2), &many, &mut |_| {}).expect_err("not taken");
+    let error = node.step(Some(2), &many, &mut |_| {}).expect_err("the message should be rejected");
     assert!(error.to_string().contains("more entries"), "{error}");
 }
 
@@ -467,18 +472,21 @@ fn joining_node_tells_a_former_leader_of_the_term() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
     let dir = TempDir::new().expect("a directory");
     let config = Config { founders: Vec::new(), state: Some(state), ..Config::new(4) };
-    let mut node = Node::open(open(dir.path()), &config, 0).expect("waits for its group");
+    let mut node =
+        Node::open(open(dir.path()), &config, 0).expect("the node should start without a group");
     let mut step = |kind: MessageType, term: u64| {
         let mut message = Message { to: 4, from: 1, term, ..Message::default() };
         message.set_msg_type(kind);
         let mut answer = None;
         let mut emit = |effect: Effect| {
             if let Effect::Send { message, .. } = effect {
-                answer = Some(Message::decode(message.as_slice()).expect("raft's own"));
+                answer = Some(
+                    Message::decode(message.as_slice()).expect("raft's message should decode"),
+                );
             }
         };
         node.step(Some(1), &message.encode_to_vec(), &mut emit).expect("taken");
-        node.drive(&mut emit).expect("goes on");
+        node.drive(&mut emit).expect("the node should keep running");
         answer.expect("an answer")
     };
     step(MessageType::MsgHeartbeat, 9);
@@ -494,22 +502,24 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
     let dir = TempDir::new().expect("a directory");
     let config = Config { founders: vec![1], state: Some(state), ..Config::new(1) };
-    let mut node = Node::open(open(dir.path()), &config, 0).expect("founds");
+    let mut node = Node::open(open(dir.path()), &config, 0).expect("the node should start");
     let emit = &mut |_: Effect| {};
     node.drive(emit).and_then(|()| node.campaign()).and_then(|()| node.drive(emit)).expect("leads");
     node.propose_change(1, MembershipChange::AddLearner(2), emit);
-    node.drive(emit).expect("has a learner");
+    node.drive(emit).expect("the learner should be added");
     node.propose_all(vec![Proposal { token: 2, payload: vec![7] }], emit);
-    node.drive_ahead(emit).expect("goes on");
+    node.drive_ahead(emit).expect("the node should keep running");
     assert!(node.is_writing());
     let mut message =
         Message { to: 1, from: 2, term: node.status().term + 1, ..Message::default() };
     message.set_msg_type(MessageType::MsgTimeoutNow);
-    let error = node.step(Some(2), &message.encode_to_vec(), emit).expect_err("not taken");
+    let error = node
+        .step(Some(2), &message.encode_to_vec(), emit)
+        .expect_err("the message should be rejected");
     assert!(error.to_string().contains("before this node has persisted"), "{error}");
     node.drive(emit).expect("writes");
     node.step(Some(2), &message.encode_to_vec(), emit).expect("taken");
-    node.drive(emit).expect("leads again");
+    node.drive(emit).expect("the node should lead again");
     // The node adopted the message's term and campaigned in the next term.
     assert_eq!((node.is_leader(), node.status().term), (true, message.term + 1));
 }
@@ -518,7 +528,7 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
 fn until(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
     let mut tokens = Vec::new();
     loop {
-        match events.blocking_recv().expect("goes on") {
+        match events.blocking_recv().expect("the log should keep running") {
             LogEvent::Committed { token: committed, .. } => {
                 tokens.push(committed);
                 if committed == Some(token) {
@@ -546,7 +556,7 @@ fn thread_batches_queued_proposals() {
     let store = open(dir.path());
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
     for token in 0..6000 {
-        log.propose(token, vec![1; 10]).expect("there is room");
+        log.propose(token, vec![1; 10]).expect("the queue should have room");
     }
     assert_eq!(until(&mut events, 5999).len(), 6000);
     finish(log, events);
@@ -556,11 +566,14 @@ fn thread_batches_queued_proposals() {
     let before = store.counts().synced_writes;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
     for token in 0..10_000 {
-        log.propose(token, vec![1; 10]).expect("there is room");
+        log.propose(token, vec![1; 10]).expect("the queue should have room");
     }
     let tokens = until(&mut events, 9999);
     let replayed = std::iter::repeat_n(None, 6000);
-    assert!(tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))), "all, once, in order");
+    assert!(
+        tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))),
+        "every entry should be delivered once, in order"
+    );
     // The restarted log synced twice: once to store its new raft term, and once for all 10,000 proposals together.
     assert_eq!(store.counts().synced_writes - before, 2);
     assert_eq!(log.status().leading, Some(2));
@@ -571,11 +584,11 @@ fn thread_batches_queued_proposals() {
 fn log_stops_when_last_handle_or_receiver_is_dropped() {
     let dir = TempDir::new().expect("a directory");
     let (log, mut events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
-    log.propose(1, b"x".to_vec()).expect("there is room");
+    log.propose(1, b"x".to_vec()).expect("the queue should have room");
     assert_eq!(until(&mut events, 1), [Some(1)]);
     let other = log.clone();
     drop(log);
-    other.propose(2, b"y".to_vec()).expect("a clone keeps it running");
+    other.propose(2, b"y".to_vec()).expect("a cloned handle should keep the log running");
     assert_eq!(until(&mut events, 2), [Some(2)]);
     finish(other, events);
     drop(open(dir.path()));
@@ -587,7 +600,10 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full, until the log notices
     // that the event receiver is gone.
     while log.propose(3, b"z".to_vec()) != Err(crate::ProposeError::Stopped) {
-        assert!(std::time::Instant::now() < deadline, "the log goes on without a consumer");
+        assert!(
+            std::time::Instant::now() < deadline,
+            "the log did not stop after its consumer was dropped"
+        );
         std::thread::yield_now();
     }
 }

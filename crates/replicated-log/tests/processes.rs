@@ -42,7 +42,8 @@ fn child() {
     let (log, mut events) = Log::start(store.clone(), &config, applied).expect("starts");
     let run = std::process::id();
     let propose = |number: u64| {
-        log.propose(number, format!("p {run} {number}").into_bytes()).expect("there is room")
+        log.propose(number, format!("p {run} {number}").into_bytes())
+            .expect("the queue should have room")
     };
     (0..WINDOW).for_each(propose);
     while let Some(event) = events.blocking_recv() {
@@ -82,13 +83,13 @@ fn delivered_entries_survive_kill_9() {
                 child.kill().expect("SIGKILL");
             }
         }
-        child.wait().expect("dies");
+        child.wait().expect("the child should exit");
     }
 
     let (store, applied) = open(dir.path());
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), applied).expect("starts");
     loop {
-        match events.blocking_recv().expect("goes on") {
+        match events.blocking_recv().expect("the log should keep running") {
             LogEvent::Committed { index, payload, .. } => {
                 assert!(index > applied);
                 apply(&store, index, payload);

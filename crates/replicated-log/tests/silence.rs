@@ -29,7 +29,8 @@ struct Wire {
 impl Transport for Wire {
     fn send(&self, to: u64, message: Vec<u8>) {
         let silent = self.wires.silent.load(Ordering::SeqCst);
-        if let Some(inbox) = self.wires.inboxes.lock().expect("unharmed").get(&to)
+        if let Some(inbox) =
+            self.wires.inboxes.lock().expect("the mutex should not be poisoned").get(&to)
             && silent != to
             && silent != self.from
         {
@@ -48,7 +49,7 @@ fn start(id: u64, dir: &TempDir, wires: &Arc<Wires>) -> (Log, Events) {
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(id) };
     Log::start_with(store, &config, 0, |inbox| {
-        wires.inboxes.lock().expect("unharmed").insert(id, inbox);
+        wires.inboxes.lock().expect("the mutex should not be poisoned").insert(id, inbox);
         Box::new(Wire { from: id, wires: Arc::clone(wires) })
     })
     .expect("starts")
@@ -63,7 +64,7 @@ fn leader(logs: &BTreeMap<u64, (Log, Events)>, not: u64) -> u64 {
         if let Some(leader) = logs.iter().find_map(leads) {
             return leader;
         }
-        assert!(Instant::now() < deadline, "no leader comes");
+        assert!(Instant::now() < deadline, "timed out waiting for a leader");
         std::thread::yield_now();
     }
 }
@@ -82,7 +83,7 @@ fn silent_leader_is_replaced_and_steps_down() {
     let (log, events) = logs.get_mut(&second).expect("leads");
     log.propose(7, b"x".to_vec()).expect("runs");
     loop {
-        match events.blocking_recv().expect("goes on") {
+        match events.blocking_recv().expect("the log should keep running") {
             LogEvent::Committed { token: Some(7), .. } => break,
             LogEvent::Failed { error } => panic!("{error:?}"),
             _ => {}
@@ -92,7 +93,7 @@ fn silent_leader_is_replaced_and_steps_down() {
     let (_, events) = logs.get_mut(&first).expect("runs");
     let mut led = false;
     loop {
-        match events.blocking_recv().expect("goes on") {
+        match events.blocking_recv().expect("the log should keep running") {
             LogEvent::Leader { .. } => led = true,
             LogEvent::NotLeader { .. } if led => break,
             LogEvent::Failed { error } => panic!("{error:?}"),

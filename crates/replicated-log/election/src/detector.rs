@@ -377,7 +377,7 @@ mod tests {
         std::fs::write(file.path(), "zk://a").expect("written");
         assert!(matches!(found().await, Err(DetectError::FileContent { .. })));
         drop(file);
-        let error = found().await.expect_err("it is gone");
+        let error = found().await.expect_err("a missing file should be an error");
         assert!(matches!(error, DetectError::File { .. }) && !error.is_temporary(), "{error}");
     }
 
@@ -392,7 +392,11 @@ mod tests {
         assert_eq!(leader_search.next().await.expect("one").as_str(), "c:3");
         leader_search.refused(Some("not an address"));
         assert_eq!(leader_search.next().await.expect("one").as_str(), "b:2");
-        assert_eq!(began.elapsed(), Duration::ZERO, "within a round nothing waits");
+        assert_eq!(
+            began.elapsed(),
+            Duration::ZERO,
+            "attempts within a round should not be delayed"
+        );
         leader_search.refused(None);
         assert_eq!(leader_search.next().await.expect("one").as_str(), "a:1");
         assert!((2..=5).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
@@ -401,14 +405,15 @@ mod tests {
         assert_eq!(
             leader_search.next().await.expect("one").as_str(),
             "b:2",
-            "the others first, at once"
+            "the other masters should be tried first"
         );
     }
 
     #[cfg(not(feature = "zookeeper"))]
     #[tokio::test]
     async fn reports_missing_zookeeper_feature() {
-        let error = found("zk://a/m").await.expect_err("not built");
+        let error =
+            found("zk://a/m").await.expect_err("a zk:// URL should need the ZooKeeper feature");
         assert!(error.to_string().contains("without ZooKeeper"), "{error}");
     }
 
@@ -420,7 +425,9 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");
-        let error = found(&format!("zk://u:hunter2@{address}/m")).await.expect_err("nobody");
+        let error = found(&format!("zk://u:hunter2@{address}/m"))
+            .await
+            .expect_err("no server should be listening");
         let text = error.to_string();
         assert!(
             text.contains(&address.to_string()) && text.contains("no server answers"),

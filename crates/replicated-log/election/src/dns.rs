@@ -150,7 +150,7 @@ mod tests {
         // The socket is never read, so all queries time out.
         let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
         let error = detector(silent.local_addr().expect("an address")).candidates().await;
-        let error = error.expect_err("silent");
+        let error = error.expect_err("the DNS server should not answer");
         assert!(matches!(error, DetectError::Srv { .. }) && error.is_temporary(), "{error:?}");
     }
 }

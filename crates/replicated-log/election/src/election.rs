@@ -274,7 +274,11 @@ mod tests {
         let effect = after(&mut election, 2, Input::Raft(RaftView::Leaderless));
         assert_eq!(effect, Some(Effect::GiveUpPlace));
         assert_eq!(after(&mut election, 3, order(2, 3)), None);
-        assert_eq!(after(&mut election, 4, order(0, 3)), Some(Effect::Campaign), "its turn again");
+        assert_eq!(
+            after(&mut election, 4, order(0, 3)),
+            Some(Effect::Campaign),
+            "the node should campaign again"
+        );
     }
 
     #[test]

@@ -202,7 +202,11 @@ mod tests {
         search.begin_round(addresses("a b c"));
         assert_eq!(search.step(), SearchStep::Try(address("a")));
         search.refused(Some(address("d")));
-        assert_eq!(search.step(), SearchStep::Try(address("d")), "also one that is in no list");
+        assert_eq!(
+            search.step(),
+            SearchStep::Try(address("d")),
+            "a redirect to an unlisted address should be followed"
+        );
     }
 
     #[test]
@@ -254,7 +258,7 @@ mod tests {
         search.step();
         search.established();
         search.lost(false);
-        assert_eq!(search.step(), SearchStep::Try(address("b")), "the round goes on");
+        assert_eq!(search.step(), SearchStep::Try(address("b")), "the round should continue");
         search.established();
         search.lost(false);
         assert!(matches!(search.step(), SearchStep::Ask { after } if !after.is_zero()));

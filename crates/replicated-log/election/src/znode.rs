@@ -171,7 +171,10 @@ mod tests {
         nodes.push(node(2, ZnodeOwner::Us));
         assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
         nodes.push(node(3, ZnodeOwner::Us));
-        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 3), "the second of ours");
+        assert!(
+            deletes(&board.step(at(0), DesiredState::Listed, &nodes), 3),
+            "our duplicate znode should be deleted"
+        );
         nodes.pop();
         assert!(deletes(&board.step(at(0), DesiredState::Away, &nodes), 2));
     }
@@ -205,7 +208,7 @@ mod tests {
         );
         assert!(
             deletes(&board.step(at(until), DesiredState::First, &nodes), 2),
-            "the other one follows now"
+            "the other master's znode should be deleted after the dispute period"
         );
         board.begin_to_lead();
         assert!(
@@ -262,7 +265,10 @@ mod tests {
                     self.next += 1;
                 }
                 Step::Delete(name) => {
-                    let at = nodes.iter().position(|node| node.name == *name).expect("it is there");
+                    let at = nodes
+                        .iter()
+                        .position(|node| node.name == *name)
+                        .expect("the znode should exist");
                     self.nodes.remove(at);
                 }
                 Step::Rest { .. } => {}

@@ -111,21 +111,24 @@ mod tests {
     #[tokio::test]
     async fn rejects_copy_while_original_is_connected() {
         let incarnations = Incarnations::default();
-        let mut first = incarnations.admit(&hello(2, 1)).expect("the first one");
-        let mut copy =
-            incarnations.admit(&hello(2, 2)).expect("may be the first one, started again");
+        let mut first =
+            incarnations.admit(&hello(2, 1)).expect("the first process should be admitted");
+        let mut copy = incarnations
+            .admit(&hello(2, 2))
+            .expect("the copy should be admitted as a possible restart");
         first.replaced().await;
         drop(first);
-        let first = incarnations.admit(&hello(2, 1)).expect("it lives");
+        let first =
+            incarnations.admit(&hello(2, 1)).expect("the original process should reconnect");
         copy.replaced().await;
         drop(copy);
         let refused = incarnations.admit(&hello(2, 2)).expect_err("a copy");
         assert!(refused.contains("two processes run as node 2"), "{refused}");
         // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once the original
         // process of node 2 has disconnected.
-        incarnations.admit(&hello(3, 2)).expect("another node");
+        incarnations.admit(&hello(3, 2)).expect("another node should be admitted");
         drop(first);
-        incarnations.admit(&hello(2, 2)).expect("the only one");
+        incarnations.admit(&hello(2, 2)).expect("the only remaining process should be admitted");
     }
 
     #[test]
@@ -135,14 +138,18 @@ mod tests {
         for life in 1..9 {
             // Keep the permits alive, to simulate restarts in which the streams of the node's earlier processes are
             // still open.
-            open.push(incarnations.admit(&hello(2, life)).expect("the newest"));
+            open.push(
+                incarnations.admit(&hello(2, life)).expect("the newest process should be admitted"),
+            );
         }
     }
 
     #[test]
     fn bounds_number_of_tracked_nodes() {
         let incarnations = Incarnations::default();
-        (0..1000).for_each(|from| drop(incarnations.admit(&hello(from, 1)).expect("let in")));
+        (0..1000).for_each(|from| {
+            drop(incarnations.admit(&hello(from, 1)).expect("the peer should be admitted"))
+        });
         assert!(incarnations.nodes().len() <= NODES_MAX);
     }
 }

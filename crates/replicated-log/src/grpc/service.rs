@@ -273,7 +273,7 @@ mod tests {
         ) -> Result<(mpsc::Sender<Message>, Streaming<Hello>), Status> {
             let (sender, receiver) = mpsc::channel(8);
             let first = Message { part: Some(message::Part::Hello(hello)) };
-            sender.try_send(first).expect("there is room");
+            sender.try_send(first).expect("the queue should have room");
             let answers = self.client.messages(ReceiverStream::new(receiver)).await?;
             Ok((sender, answers.into_inner()))
         }
@@ -292,9 +292,11 @@ mod tests {
     async fn repeats_handshake_once_group_is_known() {
         let mut stage = Stage::new().await;
         let (_fresh, mut to_fresh) =
-            stage.greet(Hello { from: 3, ..said(&[]) }).await.expect("let in");
-        let (same, mut to_same) = stage.greet(said(&[7; 16])).await.expect("let in");
-        let (_other, mut to_other) = stage.greet(said(&[8; 16])).await.expect("let in");
+            stage.greet(Hello { from: 3, ..said(&[]) }).await.expect("the peer should be admitted");
+        let (same, mut to_same) =
+            stage.greet(said(&[7; 16])).await.expect("the peer should be admitted");
+        let (_other, mut to_other) =
+            stage.greet(said(&[8; 16])).await.expect("the peer should be admitted");
         for answers in [&mut to_fresh, &mut to_same, &mut to_other] {
             assert_eq!(answers.message().await.expect("a welcome").expect("one").group, "");
         }
@@ -320,7 +322,7 @@ mod tests {
     async fn a_node_that_has_lost_its_log_is_refused() {
         let mut stage = Stage::new().await;
         stage.found(7);
-        stage.greet(said(&[])).await.expect("it may be founding still");
+        stage.greet(said(&[])).await.expect("a peer without a group id should be admitted");
         stage.greet(said(&[7; 16])).await.expect("a member");
         // Wait until the store has the record of node 2: the store may delay an unsynced write while the disk is
         // busy.
@@ -334,9 +336,9 @@ mod tests {
         let life = Bytes::from_static(&[1; 16]);
         let living = |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..said(group) };
         stage.greet(living(&[7; 16], &life)).await.expect("a member");
-        stage.greet(living(&[], &life)).await.expect("the same process");
+        stage.greet(living(&[], &life)).await.expect("the same process should be admitted");
         let another = Bytes::from_static(&[2; 16]);
-        stage.greet(living(&[], &another)).await.expect_err("another process");
+        stage.greet(living(&[], &another)).await.expect_err("another process should be refused");
         assert!(!stage.log.inbox().is_known_member(3));
     }
 
@@ -346,7 +348,7 @@ mod tests {
         let peer_metadata = stage.log.peer_metadata();
         let telling = |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..said(&[]) };
         for (about, known) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")] {
-            let _stream = stage.greet(telling(about)).await.expect("let in");
+            let _stream = stage.greet(telling(about)).await.expect("the peer should be admitted");
             assert_eq!(peer_metadata.borrow().get(&2).map(|about| &about[..]), Some(known));
         }
         for node_id in 3..100 {

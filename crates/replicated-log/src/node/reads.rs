@@ -141,10 +141,10 @@ mod tests {
     fn read_never_joins_earlier_request() {
         let mut reads = Reads::default();
         assert!(reads.add(1) && reads.add(2));
-        let first = reads.ask().expect("two wait");
+        let first = reads.ask().expect("two reads should be pending");
         assert_eq!(reads.ask(), None);
         assert!(reads.add(3));
-        let second = reads.ask().expect("one waits");
+        let second = reads.ask().expect("one read should be pending");
         assert_ne!(first, second);
         reads.confirm(&first, 5);
         reads.confirm(&first, 6);

@@ -62,7 +62,7 @@ mod tests {
 
     fn drive(node: &mut Node) -> Vec<Effect> {
         let mut effects = Vec::new();
-        node.drive(&mut |effect| effects.push(effect)).expect("goes on");
+        node.drive(&mut |effect| effects.push(effect)).expect("the node should keep running");
         effects
     }
 
@@ -79,11 +79,12 @@ mod tests {
         assert!(matches!(effects[..], [Effect::Tell(LogEvent::Removed)]), "{effects:?}");
         assert_eq!(node.raw.raft.state, StateRole::Follower);
 
-        node.campaign().expect("does nothing");
+        node.campaign().expect("the campaign should be ignored");
         let mut transfer =
             Message { from: 2, to: 1, term: node.raw.raft.term, ..Message::default() };
         transfer.set_msg_type(MessageType::MsgTimeoutNow);
-        node.step(Some(2), &transfer.encode_to_vec(), &mut |_| {}).expect("is ignored");
+        node.step(Some(2), &transfer.encode_to_vec(), &mut |_| {})
+            .expect("the message should be ignored");
         let effects = drive(&mut node);
         assert!(effects.is_empty(), "{effects:?}");
     }

@@ -48,7 +48,7 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
         leader = [&first_here, &second_here].iter().find(leads).copied();
         leader.is_some()
     });
-    leader.expect("there is one").commit(1);
+    leader.expect("a leader should exist").commit(1);
     until("the entry", || [&first_here, &second_here].iter().all(|node| node.has(&payload(1))));
     for node in [first_here, second_here, first_there, second_there] {
         node.kill();

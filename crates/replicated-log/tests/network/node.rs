@@ -125,7 +125,7 @@ impl Node {
                             index.to_be_bytes(),
                         );
                         store.write_derived(batch).expect("writes");
-                        if let Some(log) = &*log.lock().expect("unharmed") {
+                        if let Some(log) = &*log.lock().expect("the mutex should not be poisoned") {
                             log.applied(index);
                         }
                         // The test may have stopped listening.
@@ -142,7 +142,11 @@ impl Node {
     }
 
     pub fn log(&self) -> Log {
-        self.log.lock().expect("unharmed").clone().expect("alive")
+        self.log
+            .lock()
+            .expect("the mutex should not be poisoned")
+            .clone()
+            .expect("the node should be running")
     }
 
     /// Sets the addresses of the other nodes.
@@ -179,8 +183,8 @@ impl Node {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
-        self.log.lock().expect("unharmed").take();
-        self.consumer.take().expect("was there").join().expect("ends");
+        self.log.lock().expect("the mutex should not be poisoned").take();
+        self.consumer.take().expect("the consumer thread should exist").join().expect("ends");
     }
 }
 

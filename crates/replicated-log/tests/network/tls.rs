@@ -17,7 +17,8 @@ struct Authority {
 impl Authority {
     fn new() -> Self {
         let key = KeyPair::generate().expect("a key");
-        let mut about = CertificateParams::new(Vec::new()).expect("sound");
+        let mut about =
+            CertificateParams::new(Vec::new()).expect("the TLS settings should be valid");
         about.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = about.self_signed(&key).expect("signs");
         let certificate = Certificate::from_pem(certificate.pem());
@@ -26,7 +27,8 @@ impl Authority {
 
     fn identity(&self, id: u64) -> Identity {
         let key = KeyPair::generate().expect("a key");
-        let about = CertificateParams::new(vec![name(id)]).expect("sound");
+        let about =
+            CertificateParams::new(vec![name(id)]).expect("the TLS settings should be valid");
         let certificate = about.signed_by(&key, &self.issuer).expect("signs");
         Identity::from_pem(certificate.pem(), key.serialize_pem())
     }
@@ -43,11 +45,13 @@ impl Authority {
                 .identity(identity.clone())
                 .domain_name(name(*other));
             let endpoint = Endpoint::from_shared(format!("https://{address}")).expect("an address");
-            (*other, endpoint.tls_config(dialling).expect("sound"))
+            (*other, endpoint.tls_config(dialling).expect("the TLS settings should be valid"))
         };
         Wiring {
             endpoints: addresses.iter().map(endpoint).collect(),
-            server: Server::builder().tls_config(serving).expect("sound"),
+            server: Server::builder()
+                .tls_config(serving)
+                .expect("the TLS settings should be valid"),
             founding: Vec::new(),
         }
     }
@@ -75,7 +79,7 @@ fn replicates_over_tls_and_rejects_untrusted_node() {
     (1..10).for_each(|token| nodes[&leader].commit(token));
     until("the last entry", || [1, 2].iter().all(|id| nodes[id].has(&payload(9))));
     // Node 3's certificate is rejected both as a client and as a server.
-    assert_eq!(nodes[&3].status().last_index, 1, "it has heard nothing");
+    assert_eq!(nodes[&3].status().last_index, 1, "the untrusted node should receive no entries");
 
     // With a trusted certificate, node 3 catches up over TLS.
     nodes.remove(&3).expect("runs").kill();

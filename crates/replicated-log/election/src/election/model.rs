@@ -105,7 +105,8 @@ impl World {
     }
 
     fn now(&self) -> Now {
-        Now::default().advanced(STEP * u32::try_from(self.step).expect("few steps"))
+        Now::default()
+            .advanced(STEP * u32::try_from(self.step).expect("the step count should fit in u32"))
     }
 
     fn majority(&self) -> usize {
