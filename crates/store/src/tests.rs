@@ -64,7 +64,7 @@ fn a_whole_family_is_replaced_in_one_batch() {
     for key in [&b""[..], b"k", b"\xff\xff"] {
         store.write(Batch::new().put(NAMES, key, "old").put(NUMBERS, key, "old")).expect("writes");
     }
-    let last = store.last_key(NAMES).expect("reads").expect("there are three");
+    let last = store.last_key(NAMES).expect("reads").expect("the last key should exist");
     assert_eq!(&*last, b"\xff\xff");
     let mut batch = Batch::new();
     batch.add_delete_range(NAMES, *b"", [&*last, &[0]].concat());
@@ -117,8 +117,8 @@ fn writers_that_wait_together_share_one_sync() {
     store
         .write_synced_then(Batch::new().put(NUMBERS, "first", ""), move |outcome| {
             outcome.expect("syncs");
-            held.send(()).expect("the test waits");
-            released.recv().expect("the test releases");
+            held.send(()).expect("the test should be waiting");
+            released.recv().expect("the test should release the callback");
         })
         .expect("writes");
     holds.recv().expect("the first round is over");
@@ -164,8 +164,8 @@ fn synchronous_write_also_syncs_waiting_writers() {
     let (release, released) = mpsc::channel::<()>();
     store
         .write_synced_then(Batch::new().put(NUMBERS, "first", ""), move |_| {
-            held.send(()).expect("the test waits");
-            released.recv().expect("the test releases");
+            held.send(()).expect("the test should be waiting");
+            released.recv().expect("the test should release the callback");
         })
         .expect("writes");
     holds.recv().expect("the first round is over");
@@ -185,10 +185,10 @@ fn unsynced_write_syncs_in_background_or_on_wait() {
     assert!(store.get(NUMBERS, "1").expect("reads").is_some());
     assert_eq!(store.counts().syncs, 0);
     let (tell, told) = mpsc::channel();
-    assert!(begun.begin(move || tell.send(()).expect("the test waits")));
+    assert!(begun.begin(move || tell.send(()).expect("the test should be waiting")));
     told.recv().expect("the store's thread has synced it");
     assert_eq!(store.counts().syncs, 1);
-    begun.wait().expect("is on the disk");
+    begun.wait().expect("the write should be synced");
 
     // The calling thread syncs this write.
     store
@@ -227,7 +227,7 @@ fn a_callback_may_hold_the_last_handle() {
     store
         .write_synced_then(Batch::new().put(NAMES, "a", "1"), move |outcome| {
             drop(last);
-            done.send(outcome).expect("the test waits");
+            done.send(outcome).expect("the test should be waiting");
         })
         .expect("writes");
     drop(store);
@@ -239,8 +239,8 @@ fn rejects_claim_by_another_owner() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     assert_eq!(store.owner().expect("reads"), None);
-    store.claim("cluster-1").expect("free to claim");
-    store.claim("cluster-1").expect("still ours");
+    store.claim("cluster-1").expect("an unowned store should be claimable");
+    store.claim("cluster-1").expect("the owner should be able to claim the store again");
     drop(store);
     let store = open(dir.path());
     assert_eq!(store.owner().expect("reads").as_deref(), Some("cluster-1"));
@@ -255,7 +255,10 @@ fn rejects_claim_by_another_owner() {
 fn refusal(dir: &Path, layout: &Layout) -> String {
     let error = Store::open(dir, layout).expect_err("must be refused");
     let text = error.to_string();
-    assert!(text.contains(&dir.display().to_string()), "{text}: names the directory");
+    assert!(
+        text.contains(&dir.display().to_string()),
+        "the error should name the directory: {text}"
+    );
     text
 }
 
@@ -602,7 +605,7 @@ fn salvage_recovers_only_valid_records_of_damaged_table() {
         fs::create_dir(&turned).expect("creates");
         copy_with_byte_turned(dir.path(), &turned, ".sst", offset);
         let numbers = saved(&turned);
-        assert!((250..500).contains(&numbers), "byte {offset}: {numbers} of 500 are left");
+        assert!((250..500).contains(&numbers), "byte {offset}: {numbers} of 500 records are left");
     }
 }
 

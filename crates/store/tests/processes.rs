@@ -85,7 +85,7 @@ mod child {
                 return number;
             }
         }
-        unreachable!("the disk is small")
+        unreachable!("the small disk should fill up")
     }
 
     #[test]
@@ -93,10 +93,12 @@ mod child {
     fn outlives_a_full_disk() {
         let store = store().expect("opens");
         let filler = store.dir().with_file_name("filler");
-        store.write_and_sync(Batch::new().put(SYNCED, "kept", "x")).expect("there is room");
-        store.check_disk_space().expect("there is room");
+        store
+            .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
+            .expect("the disk should have free space");
+        store.check_disk_space().expect("the disk should have free space");
         fill(&filler);
-        say(store.check_disk_space().expect_err("no room for promises"));
+        say(store.check_disk_space().expect_err("the disk space check should fail"));
         let (tell, told) = std::sync::mpsc::channel();
         let held = write_until_held(&store, &tell);
         // The disk is full, so the store queues all further writes in memory, in order, without blocking the caller.
@@ -107,20 +109,20 @@ mod child {
         let mut unsynced =
             store.write_unsynced(Batch::new().put(SYNCED, "own", "x")).expect("waits");
         assert!(!unsynced.begin(|| unreachable!("there is nothing to sync yet")));
-        assert!(store.get(SYNCED, "kept").expect("reads go on").is_some());
-        assert_eq!(store.get(SYNCED, "late").expect("reads go on"), None);
+        assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
+        assert_eq!(store.get(SYNCED, "late").expect("reads should still work"), None);
         assert_eq!(store.counts().held, 4);
         say(store.check_disk_space().expect_err("full"));
         fs::remove_file(&filler).expect("removes");
-        ticket.wait().expect("is written, without a restart");
-        unsynced.wait().expect("is written, too");
+        ticket.wait().expect("the write should succeed without a restart");
+        unsynced.wait().expect("the unsynced write should succeed too");
         assert_eq!(told.recv(), Ok(held));
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
-        store.check_disk_space().expect("there is room again");
+        store.check_disk_space().expect("the disk should have free space again");
         let dir = store.dir().to_owned();
         drop(store);
-        let store = Store::open(dir, &layout()).expect("opens again");
+        let store = Store::open(dir, &layout()).expect("the store should reopen");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
         assert_eq!(
@@ -136,7 +138,9 @@ mod child {
     fn outlives_a_used_up_quota() {
         let store = store().expect("opens");
         let filler = store.dir().with_file_name("filler");
-        store.write_and_sync(Batch::new().put(SYNCED, "kept", "x")).expect("there is room");
+        store
+            .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
+            .expect("the disk should have free space");
         fill(&filler);
         let (tell, told) = std::sync::mpsc::channel();
         let tell_reopen = tell.clone();
@@ -154,9 +158,9 @@ mod child {
                 tell_reopen.send(outcome).expect("the test listens");
             })
             .expect("waits");
-        assert!(store.get(SYNCED, "kept").expect("reads go on").is_some());
+        assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
         assert_eq!(store.counts().held, 2);
-        say(store.check_disk_space().expect_err("used up"));
+        say(store.check_disk_space().expect_err("the quota should be exhausted"));
         fs::remove_file(&filler).expect("removes");
         for _ in 0..2 {
             let outcome = told.recv().expect("the writer is notified");
@@ -165,7 +169,7 @@ mod child {
         say(store.failure().expect("the store must be reopened"));
         let dir = store.dir().to_owned();
         drop(store);
-        let store = Store::open(dir, &layout()).expect("opens again");
+        let store = Store::open(dir, &layout()).expect("the store should reopen");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
         // Allow one extra batch: the batch that first hit the full disk was held in memory, but may also have reached
@@ -174,7 +178,7 @@ mod child {
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
-        store.check_disk_space().expect("there is room again");
+        store.check_disk_space().expect("the disk should have free space again");
         say("done");
     }
 
@@ -233,7 +237,9 @@ mod child {
     #[ignore = "the other half of a_directory_that_vanishes_is_noticed"]
     fn loses_its_directory() {
         let store = store().expect("opens");
-        store.write_and_sync(Batch::new().put(SYNCED, "kept", "x")).expect("there is a disk");
+        store
+            .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
+            .expect("the write should succeed");
         say("open");
         std::io::stdin().lines().next();
         let error = (0..1000)
@@ -250,7 +256,7 @@ mod child {
     #[test]
     #[ignore = "the other half of a_read_only_file_system_is_named"]
     fn opens_read_only() {
-        say(store().expect_err("cannot be opened"));
+        say(store().expect_err("the store should not open"));
     }
 }
 
@@ -331,7 +337,7 @@ fn acknowledged_writes_survive_kill_9() {
         while let Some(said) = other.next() {
             acknowledged = acknowledged.max(Some(said.parse().expect("a number")));
         }
-        other.child.wait().expect("dies");
+        other.child.wait().expect("the child should exit");
         let store = Store::open(dir.path(), &layout()).expect("opens");
         let last = acknowledged.expect("something was written");
         for family in [SYNCED, PLAIN] {
@@ -357,7 +363,7 @@ fn the_lock_names_its_holder() {
     assert!(text.contains("stop that process or use another directory"), "{text}");
     drop(other.child.stdin.take());
     assert!(other.child.wait().expect("ends").success());
-    Store::open(dir.path(), &layout()).expect("free again");
+    Store::open(dir.path(), &layout()).expect("the store should be unlocked");
 }
 
 /// Returns a command that mounts an ext4 image on `dir`. The mount and its loop device end with the namespace.
@@ -435,10 +441,10 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
         other.next().expect("the child fills the file system").parse().expect("a number");
     drop(other);
     let mut other = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
-    let full = other.next().expect("tries");
+    let full = other.next().expect("the child should report the full disk");
     assert!(full.contains("no space left on the file system of store directory"), "{full}");
     let found: usize = other.next().expect("opens").parse().expect("a number");
-    assert!(found >= logged, "{logged} were written, {found} are there");
+    assert!(found >= logged, "{logged} records were written, {found} were found");
 }
 
 #[test]
@@ -449,7 +455,7 @@ fn a_directory_that_vanishes_is_noticed() {
     assert_eq!(other.next().as_deref(), Some("open"));
     fs::remove_dir_all(&store).expect("removes");
     drop(other.child.stdin.take());
-    let text = other.next().expect("notices");
+    let text = other.next().expect("the child should report the missing directory");
     assert!(text.contains("was removed, replaced or unmounted while this process"), "{text}");
 }
 

@@ -163,14 +163,14 @@ fn crashes_before_during_or_after_write() {
         store.write_and_sync(Batch::new().delete("one", "k")).expect("writes");
         disk.die_after(Some(steps));
         let outcome = catch_unwind(AssertUnwindSafe(|| store.write_and_sync(batch.clone())));
-        assert!(outcome.expect_err("it dies").is::<SimulatedCrash>());
+        assert!(outcome.expect_err("the disk should crash").is::<SimulatedCrash>());
         assert_eq!(store.get("one", "k").expect("reads").is_some(), written, "{steps}");
         disk.lose_power(0);
         assert_eq!(store.get("one", "k").expect("reads").is_some(), synced, "{steps}");
     }
     disk.fail();
     let store = simulated(&disk);
-    store.write_derived(batch.clone()).expect("it was opened again");
+    store.write_derived(batch.clone()).expect("the reopened store should accept writes");
     disk.fail();
     assert!(store.write_derived(batch).is_err());
     disk.set_full(true);
