@@ -138,7 +138,7 @@ mod tests {
             }),
             ..v1::TaskInfo::default()
         };
-        let mut shown = task.without_secrets().expect("there are some");
+        let mut shown = task.without_secrets().expect("the task should have secrets");
         let bytes = shown.encode_to_vec();
         assert!(!bytes.windows(7).any(|part| part == b"hunter2"));
         assert!(shown.lacks_secrets() && !task.lacks_secrets());

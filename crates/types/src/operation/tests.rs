@@ -158,7 +158,7 @@ fn both_reservation_formats_are_equivalent() {
     );
     assert_eq!(older, newer);
     let Ok(ResourceOperation::Reserve { source, .. }) = newer else { panic!("{newer:?}") };
-    assert_eq!(source, parse("cpus:1"), "without source it is reserved by one level less");
+    assert_eq!(source, parse("cpus:1"), "the source should default to one reservation level less");
 }
 
 #[test]
