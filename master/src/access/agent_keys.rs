@@ -77,7 +77,7 @@ mod tests {
         let (second_secret, second) = register();
         assert_ne!(first_secret, second_secret);
         drop(first);
-        assert!(keys.issue("a", "ops").is_some(), "the second connection is there");
+        assert!(keys.issue("a", "ops").is_some(), "the second connection should still be open");
         assert_eq!(keys.issue("b", "ops"), None);
         drop(second);
         assert_eq!(keys.issue("a", "ops"), None);

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn rejects_missing_or_empty_required_field() {
         let form = Bytes::from_static(b"x=1&frameworkId=a%2db+c&frameworkId=second\n");
-        assert_eq!(needed(&form, "frameworkId").expect("there"), "a-b c");
+        assert_eq!(needed(&form, "frameworkId").expect("the entry should exist"), "a-b c");
         for bad in ["frameworkId=", "x=1", ""] {
             needed(&Bytes::from(bad), "frameworkId").expect_err(bad);
         }
@@ -115,7 +115,9 @@ mod tests {
     #[test]
     fn parses_logging_toggle_like_mesos() {
         assert!(toggle(None).expect("a question").is_none());
-        let call = toggle(Some("level=2&duration=15mins")).expect("good").expect("an order");
+        let call = toggle(Some("level=2&duration=15mins"))
+            .expect("the form should be valid")
+            .expect("an order");
         let order = call.set_logging_level.expect("set");
         assert_eq!((order.level, order.duration.nanoseconds), (2, 900_000_000_000));
         toggle(Some("level=2")).expect_err("no duration");

@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(names.find(&open, None), Ok(StreamId(8)));
         assert_eq!(names.find("unknown", Some("bob")), Ok(StreamId(0)));
         for stranger in [Some("bob"), None] {
-            let refused = names.find(&of_ann, stranger).expect_err("the stream is ann's");
+            let refused = names.find(&of_ann, stranger).expect_err("only ann may use the stream");
             assert_eq!(refused.http_code(), 400);
             assert!(!refused.to_string().contains("ann"), "{refused}");
         }

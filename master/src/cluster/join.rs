@@ -188,7 +188,7 @@ mod tests {
         };
         assert_eq!(come(2, "c", "b:1"), "2");
         assert_eq!(come(2, "", "b:1"), "2");
-        assert_eq!(come(3, "c", "moved:1"), "3", "nobody is at its old address");
+        assert_eq!(come(3, "c", "moved:1"), "3", "the master should be able to change its address");
         assert!(come(4, "c", "d:1").contains("was removed"));
         assert!(come(2, "x", "b:1").contains("holds the cluster 'x'"));
         assert!(come(2, "c", "copy:1").contains("master 2, which already runs at b:1"));

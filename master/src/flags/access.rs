@@ -308,7 +308,7 @@ mod tests {
         assert!(!flags(&["--allow-plaintext"]).is_closed(&tls));
         let others = ["--authenticate-http-readwrite", "--authenticate-agents"];
         let others = [&others[..], &["--authenticate-frameworks", "--allow-plaintext"]].concat();
-        assert!(!flags(&others).is_closed(&tls), "masters may be anybody");
+        assert!(!flags(&others).is_closed(&tls), "masters are not authenticated");
         assert!(flags(&["--allow-plaintext", "--credentials=f"]).is_closed(&tls));
     }
 

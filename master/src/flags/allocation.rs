@@ -139,7 +139,11 @@ mod tests {
         let read = alternatives("cpus:0.01|mem:32;disk:1").expect("valid");
         let texts = Vec::from_iter(read.0.iter().map(ToString::to_string));
         assert_eq!(texts, ["cpus:0.01", "disk:1; mem:32"]);
-        assert_eq!(alternatives(""), Ok(Alternatives::default()), "anything is worth an offer");
+        assert_eq!(
+            alternatives(""),
+            Ok(Alternatives::default()),
+            "an empty value should set no minimum"
+        );
         for bad in ["cpus", "cpus:1|", "ports:[1-2]"] {
             alternatives(bad).expect_err(bad);
         }

@@ -109,11 +109,11 @@ mod tests {
         confirmations.confirmed(1);
         first.try_recv().expect_err("3 is not committed");
         confirmations.committed(Position(3));
-        first.try_recv().expect("certain");
-        second.try_recv().expect("asked in the same round");
+        first.try_recv().expect("the read should be confirmed");
+        second.try_recv().expect("a read of the same round should be confirmed");
         confirmations.committed(Position(5));
-        third.try_recv().expect_err("nobody has confirmed it");
+        third.try_recv().expect_err("the third read should not be confirmed yet");
         confirmations.confirmed(2);
-        third.try_recv().expect("certain");
+        third.try_recv().expect("the read should be confirmed");
     }
 }

@@ -264,7 +264,7 @@ mod tests {
         }
         entries.push(Position(101), put("b", 1)).expect("fits");
         let drained = drain(&mut entries);
-        let [(entry, Position(101))] = drained.as_slice() else { panic!("one entry") };
+        let [(entry, Position(101))] = drained.as_slice() else { panic!("expected one entry") };
         assert_eq!(entry.commands, [put("a", 1100), put("b", 1)]);
     }
 
@@ -272,7 +272,9 @@ mod tests {
     fn splits_long_list_and_completes_position_with_last_part() {
         let mut entries = Entries::default();
         entries.push(Position(1), forget(1, 1)).expect("fits");
-        entries.push(Position(2), forget(40, 1_000_000)).expect("is cut");
+        entries
+            .push(Position(2), forget(40, 1_000_000))
+            .expect("the large command should be split");
         entries.push(Position(3), forget(1, 1)).expect("fits");
         let drained = drain(&mut entries);
         let tasks: usize = drained

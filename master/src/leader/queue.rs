@@ -189,7 +189,9 @@ mod tests {
         assert_eq!(sender.send(Box::new("c"), 1), Err(QueueUsage { messages: 2, bytes: 2 }));
         let mut next = async || receiver.recv().await.map(|message| *message);
         assert_eq!((next().await, next().await), (Some("a"), Some("b")));
-        sender.send(Box::new("larger than all"), BYTES + 1).expect("nothing else waits");
+        sender
+            .send(Box::new("larger than all"), BYTES + 1)
+            .expect("an empty queue should accept a message of any size");
         let full = QueueUsage { messages: 1, bytes: BYTES + 1 };
         assert_eq!(sender.send(Box::new("d"), 1), Err(full));
         sender.end_with(Some(Box::new("too slow")));
@@ -203,7 +205,7 @@ mod tests {
         sender.send(Box::new(1), 1).expect("room");
         drop(receiver);
         for _ in 0..10 {
-            sender.send(Box::new(2), 1).expect("vanishes");
+            sender.send(Box::new(2), 1).expect("the message should be discarded without an error");
         }
         assert!(sender.shared.lock().messages.is_empty());
     }

@@ -132,7 +132,7 @@ mod tests {
         std::fs::write(&path, r#"{"aggregate_default_qps":2}"#).expect("a file");
         let path_text = path.display().to_string();
         let of_both = [rate_limits(&path_text), rate_limits(&format!("file://{path_text}"))];
-        std::fs::remove_file(&path).expect("was there");
+        std::fs::remove_file(&path).expect("the file should exist");
         for rates in of_both {
             let others = rates.expect("valid").others;
             assert_eq!(others, Some(CallRate { per_second: 2.0, capacity: None }));

@@ -80,7 +80,11 @@ fn disconnects_frameworks_with_largest_backlog_first() {
         event.is_some_and(|event| event.error.is_some())
     };
     let disconnected = readers.iter_mut().filter_map(|reader| told(reader).then_some(())).count();
-    assert_eq!(disconnected, 401 - leader.streams.len(), "each is told why");
+    assert_eq!(
+        disconnected,
+        401 - leader.streams.len(),
+        "each disconnected subscriber should receive the reason"
+    );
 }
 
 /// Executor messages and status updates are dropped when a framework's queue is half full. Otherwise an agent could end

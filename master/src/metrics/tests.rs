@@ -133,7 +133,7 @@ const WANTED: &str = "
 /// Expands braces like a shell: `a/{b,c}` becomes `a/b` and `a/c`.
 fn expand(pattern: &str) -> Vec<String> {
     let Some((before, rest)) = pattern.split_once('{') else { return vec![pattern.to_owned()] };
-    let (choices, after) = rest.split_once('}').expect("is closed");
+    let (choices, after) = rest.split_once('}').expect("the brace should be closed");
     let each = choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}")));
     each.collect()
 }
@@ -158,7 +158,10 @@ fn resource_metrics_follow_tasks() {
     assert_eq!(snapshot["master/cpus_total"], 2.0);
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.0, 0.0));
     assert_eq!(snapshot["allocator/mesos/resources/cpus/offered_or_allocated"], 2.0);
-    assert_eq!(snapshot["allocator/mesos/roles/*/shares/dominant"], 1.0, "all is offered");
+    assert_eq!(
+        snapshot["allocator/mesos/roles/*/shares/dominant"], 1.0,
+        "all resources should be offered"
+    );
     assert!(snapshot["allocator/mesos/allocation_runs"] >= 1.0);
     let resources = Resources::parse("cpus:0.5", "*").expect("resources").to_proto();
     let framework = rig.view.framework_figures(1).remove(0).id;
@@ -176,7 +179,7 @@ fn resource_metrics_follow_tasks() {
     assert_eq!(snapshot["master/cpus_revocable_used"], 0.0);
     let below = format!("master/frameworks/any/{framework}/tasks/active");
     let share = &format!("master/frameworks/any/{framework}/shares/dominant");
-    assert!(snapshot[share] >= 1.0, "all was offered");
+    assert!(snapshot[share] >= 1.0, "all resources should have been offered");
     assert_eq!(snapshot[&format!("{below}/task_running")], 1.0);
     task.state = TaskState::TaskFinished as i32;
     rig.view.apply(ViewChange::Task(task));
@@ -278,7 +281,7 @@ async fn queue_metrics_do_not_keep_loop_alive() {
     let metrics = Metrics::new();
     let (handle, mut inbox) = Handle::new();
     register_queues(&metrics, handle.queues());
-    let link = handle.link(None).await.expect("there is a loop");
+    let link = handle.link(None).await.expect("the inbox should be open");
     let snapshot = metrics.snapshot();
     assert_eq!(snapshot["master/event_queue_messages"], 1.0);
     assert_eq!(snapshot["master/event_queue_http_requests"], 0.0);

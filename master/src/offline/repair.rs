@@ -147,7 +147,7 @@ mod tests {
     async fn leaves_undamaged_store_unchanged() {
         let work = tempfile::tempdir().expect("a directory");
         let cluster = founded(work.path()).await;
-        let report = repair(work.path(), true).expect("looks");
+        let report = repair(work.path(), true).expect("the dry run should succeed");
         assert!(report.is_sound() && report.replaced.is_none(), "{report}");
         assert_eq!(founded(work.path()).await, cluster);
     }

@@ -147,7 +147,7 @@ mod tests {
         let commands = kinds.map(|kind| Command { command: Some(kind) }).to_vec();
         store.apply(7, &CommandBatch { commands }).expect("writes");
         let mut today = Vec::new();
-        back_up_running(store.store(), 3, &mut today).expect("backs up");
+        back_up_running(store.store(), 3, &mut today).expect("the backup should succeed");
 
         if std::env::var_os("MEZZO_RECORD").is_some() && !Path::new(KEPT).exists() {
             let text: String = today.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -175,14 +175,15 @@ mod tests {
         let before =
             crate::registry::replica::lead_once(RegistryStore::open(&old).expect("opens")).await;
         let mut bytes = Vec::new();
-        let header = back_up(&old, &mut bytes).expect("backs up");
+        let header = back_up(&old, &mut bytes).expect("the backup should succeed");
         fs::write(&file, &bytes).expect("writes");
         assert_eq!(restore(&file, &new).expect("restores"), header);
         assert_eq!(StoreContents::read(&new).expect("reads").faults(), Vec::<String>::new());
         let stored = StoreContents::read(&new).expect("reads").summary();
         assert!(stored.term > header.term + 1000 && stored.node_id > 10, "{stored:?}");
 
-        let refused = restore(&file, &new).expect_err("not twice").to_string();
+        let refused =
+            restore(&file, &new).expect_err("a second restore should be refused").to_string();
         assert!(refused.contains("is not empty (it contains store)"), "{refused}");
         let elsewhere = dir.path().join("elsewhere");
         for at in [0, bytes.len() / 2, bytes.len() - 1] {

@@ -461,7 +461,7 @@ pub(crate) async fn lead_once_at(store: RegistryStore, node: NodeIdentity) -> Re
     let mut own = standby(&registry);
     let (role, _) = watch::channel(Role::Following { leader: None });
     replica.follow(&mut own, standby, &role).await.expect("leads");
-    assert!(replica.introduce(&mut own, &node).await.expect("introduces itself"));
+    assert!(replica.introduce(&mut own, &node).await.expect("the master should announce itself"));
     let (registry, _) = replica.store().load().expect("reads");
     replica.end().await;
     registry
@@ -495,7 +495,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn deposed_leader_does_not_confirm_reads_alone() {
         assert!(asks(3).await);
-        assert!(!asks(1).await, "nobody else can lead");
+        assert!(!asks(1).await, "a single master should need no confirmation");
     }
 
     #[test]

@@ -429,13 +429,17 @@ mod tests {
             for (index, entry) in (1..).zip(&entries) {
                 entry.commands.iter().for_each(|command| expected.apply(command));
                 store.apply(index, entry).expect("writes");
-                store.apply(index, entry).expect("writes again");
+                store.apply(index, entry).expect("applying the entry again should succeed");
                 assert_eq!(store.load().expect("reads"), (expected.clone(), index));
             }
         }
-        let store = RegistryStore::open(dir.path()).expect("opens again");
+        let store = RegistryStore::open(dir.path()).expect("the store should reopen");
         assert_eq!(store.load().expect("reads"), (expected.clone(), entries.len() as u64));
-        assert_eq!(expected.placements.len(), 1, "f took its placements along");
+        assert_eq!(
+            expected.placements.len(),
+            1,
+            "removing framework f should remove its placements"
+        );
         let left = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
         assert_eq!(left, (1, 1, 1), "{expected:?}");
         // These keys must never change: they are on disk, and masters of different releases exchange them.
@@ -477,7 +481,7 @@ mod tests {
             let format = PutFormat { format: 2 }.encode_to_vec();
             store.write_and_sync(Batch::new().put(META, FORMAT_KEY, format)).expect("writes");
         }
-        let refused = open(1).expect("not marked").load().expect_err("refused");
+        let refused = open(1).expect("the store should open").load().expect_err("refused");
         assert!(matches!(refused, RegistryError::TooNew { found: 2, known: 1 }), "{refused}");
         let refused = raw().expect_err("marked").to_string();
         assert!(refused.contains("has format 2, written by a newer Mezzo"), "{refused}");

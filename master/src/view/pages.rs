@@ -278,12 +278,12 @@ mod tests {
                     }
                     Act::Set(at, value) if !model.is_empty() => {
                         let at = at % model.len();
-                        *pages.get_mut(at).expect("there") = Number(value);
+                        *pages.get_mut(at).expect("the entry should exist") = Number(value);
                         model[at] = value;
                     }
                     Act::Remove(at) if !model.is_empty() => {
                         let at = at % model.len();
-                        let taken = pages.swap_remove(at).expect("there");
+                        let taken = pages.swap_remove(at).expect("the entry should exist");
                         prop_assert_eq!(taken.0, model.swap_remove(at));
                     }
                     Act::Read => held.push((pages.clone(), model.clone())),
@@ -314,7 +314,7 @@ mod tests {
         let before = encoded(&pages);
         assert_eq!(encoded(&pages), before);
         let held = pages.clone();
-        pages.get_mut(PAGE).expect("there").0 = 7;
+        pages.get_mut(PAGE).expect("the entry should exist").0 = 7;
         let after = encoded(&pages);
         assert_eq!((after[0], after[2]), (before[0], before[2]));
         assert_ne!(text(&pages), text(&held));

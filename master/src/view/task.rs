@@ -337,7 +337,11 @@ mod tests {
         };
         let after = by_delta.after(&silent).decode();
         let executor_id = after.executor_id.clone();
-        assert_eq!(executor_id.map(|id| id.value).as_deref(), Some("e"), "it is not forgotten");
+        assert_eq!(
+            executor_id.map(|id| id.value).as_deref(),
+            Some("e"),
+            "the executor id should be kept"
+        );
         assert_eq!((after.state(), after.statuses.len()), (TaskState::TaskFailed, 4));
     }
 }

@@ -113,13 +113,17 @@ fn read(view: &View, read: Read) -> Response {
     let answer = view.snapshot_with_roles().response(read, Encoding::Protobuf);
     let bytes = answer.bytes;
     let whole = answer.concat();
-    assert_eq!(whole.len(), bytes, "the length that was announced");
+    assert_eq!(whole.len(), bytes, "the length should match the announced length");
     let response = Response::decode(whole).expect("a response");
     let json = view.snapshot_with_roles().response(read, Encoding::Json).concat();
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let expected: serde_json::Value =
         serde_json::from_slice(&mezzo_proto::json::to_vec(&response)).expect("JSON");
-    assert_eq!(without_empty_lists(json), expected, "both encodings say the same");
+    assert_eq!(
+        without_empty_lists(json),
+        expected,
+        "JSON and protobuf should have the same content"
+    );
     response
 }
 

@@ -272,7 +272,9 @@ mod tests {
             assert!(found.iter().any(|found| found.to_string().contains(part)), "{found:?}");
             assert_eq!(registry.check_invariants().err().as_ref(), found.first());
         };
-        let agent = |registry: &mut Registry| registry.agents.remove("c-S3").expect("there");
+        let agent = |registry: &mut Registry| {
+            registry.agents.remove("c-S3").expect("the entry should exist")
+        };
         check(&|r| drop(agent(r)), "on agent 'c-S3', which does not exist");
         check(&|r| drop(agent(r)), "pending on agent 'c-S3'");
         check(

@@ -83,7 +83,11 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
         let offers = cluster.take_offers(stream);
         let offers = Vec::from_iter(offers.iter());
         cluster.launch(stream, &id, &offers, vec![task("v", &agent, "cpus:4")]);
-        assert_eq!(launches(&mut cluster, link), 1, "the refused launch took nothing");
+        assert_eq!(
+            launches(&mut cluster, link),
+            1,
+            "the refused launch should consume no resources"
+        );
     }
 }
 

@@ -56,7 +56,12 @@ fn rejects_groups_with_too_many_tasks() {
     let accept =
         call::Accept { operations: vec![group(tasks("a", 5001)); 2], ..Default::default() };
     let answer = cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept));
-    assert!(answer.expect_err("too many").to_string().contains("tasks has 10002 entries"));
+    assert!(
+        answer
+            .expect_err("the request should exceed the limit")
+            .to_string()
+            .contains("tasks has 10002 entries")
+    );
 }
 
 #[test]

@@ -92,13 +92,13 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
         "{refused:?}"
     );
     let (stream, again) = cluster.framework(changed(false));
-    assert_eq!(again, id, "it is not turned away: it would lose its tasks");
+    assert_eq!(again, id, "the framework should be accepted, or it would lose its tasks");
     let kept = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info: kept, ..Default::default() };
     let result = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
         c.update_framework = Some(Box::new(update))
     });
-    assert_eq!(result, Ok(Answer::Done), "user and checkpoint are those of before");
+    assert_eq!(result, Ok(Answer::Done), "user and checkpoint should be unchanged");
 }
 
 #[test]

@@ -208,7 +208,10 @@ impl Cluster {
                 }
                 Effect::CloseLink { link, .. } => self.closed_links.push(link),
                 Effect::Reply { request, result, .. } => {
-                    assert!(self.replies.insert(request, result).is_none(), "one answer each");
+                    assert!(
+                        self.replies.insert(request, result).is_none(),
+                        "a request should be answered only once"
+                    );
                 }
                 Effect::View(_) => {}
                 Effect::Audit(decision) => self.decisions.push(*decision),
@@ -224,7 +227,7 @@ impl Cluster {
     /// Checks that the registry has the same tasks, operations and agents as the master.
     fn check_registry(&self) {
         if let Err(violation) = self.registry.check_invariants() {
-            panic!("of the registry: {violation}");
+            panic!("a registry invariant is violated: {violation}");
         }
         let placed: Vec<_> = self.registry.placements.keys().cloned().collect();
         let frameworks = self.master.frameworks.iter();

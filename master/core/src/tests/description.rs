@@ -99,7 +99,7 @@ fn digest_mismatch_requests_task_list() {
     let (mut cluster, _, id, _, agent) = with_task(true);
     let good = returns(&id, &agent, &["t"]);
     let mut unknown = good.clone();
-    unknown.agent_info.as_mut().expect("there").id = None;
+    unknown.agent_info.as_mut().expect("the agent info should be set").id = None;
     let others = [
         returns(&id, &agent, &[]),
         returns(&id, &agent, &["t", "u"]),

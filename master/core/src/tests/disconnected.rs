@@ -49,7 +49,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     let knows = |cluster: &Cluster, id: &v1::FrameworkId| {
         cluster.master.frameworks.contains(id.value.as_str())
     };
-    assert!(knows(&cluster, &idle), "as many as the limit are kept");
+    assert!(knows(&cluster, &idle), "frameworks within the limit should be kept");
     leave_behind(&mut cluster, "bob");
     assert!(!knows(&cluster, &idle), "the idle framework that disconnected first is removed");
     for kept in [&busy, &next, &of_ann] {

@@ -167,7 +167,11 @@ fn executor_resources_must_fit_offer() {
         status.message(),
         "task 't' asks for cpus:4; mem:100 but its offers have cpus:3.5; disk:90; mem:960 left"
     );
-    assert_eq!(world.left(), world.is("cpus:4;mem:1024;disk:100"), "nothing was taken");
+    assert_eq!(
+        world.left(),
+        world.is("cpus:4;mem:1024;disk:100"),
+        "no resources should be consumed"
+    );
 }
 
 #[test]
@@ -233,7 +237,7 @@ fn task_group_launches_atomically() {
     let sent = world.sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("not one group: {sent:?}") };
     let RunTaskGroup { task_infos, launch_executor: true, .. } = &**group else {
-        panic!("the executor is not to be launched: {group:?}")
+        panic!("launch_executor should be set: {group:?}")
     };
     for raw in task_infos {
         let info = v1::TaskInfo::decode(raw.clone()).expect("a task");
@@ -244,7 +248,7 @@ fn task_group_launches_atomically() {
     let bad = vec![world.member("c", "cpus:1;mem:10"), world.member("a", "cpus:0.1;mem:10")];
     world.launch_group(of, bad);
     let statuses = world.cluster.take_statuses(world.stream);
-    assert_eq!(statuses.len(), 2, "none is launched: {statuses:?}");
+    assert_eq!(statuses.len(), 2, "both tasks should be rejected: {statuses:?}");
     for status in &statuses {
         assert_eq!(status.reason(), Reason::TaskGroupInvalid);
         assert!(status.message().contains("task_id 'a' is in use"), "{}", status.message());
@@ -395,7 +399,7 @@ fn forwards_executor_messages_and_shutdown() {
     let [ToAgent::ExecutorMessage(message), ToAgent::ShutdownExecutor(shutdown)] =
         messages.as_slice()
     else {
-        panic!("not both: {messages:?}")
+        panic!("expected two messages: {messages:?}")
     };
     assert_eq!((&*message.executor_id, &message.data[..]), ("e", &b"hi"[..]));
     assert_eq!((&shutdown.framework_id, &*shutdown.executor_id), (&id.value, "e"));
@@ -406,7 +410,11 @@ fn forwards_executor_messages_and_shutdown() {
     };
     let invented = ExecutorMessage { executor_id: "x".to_owned(), ..back.clone() };
     world.cluster.agent_says(world.link, ToMaster::ExecutorMessage(invented));
-    assert_eq!(world.cluster.take_events(stream), [], "no such executor is there");
+    assert_eq!(
+        world.cluster.take_events(stream),
+        [],
+        "a message from an unknown executor should be dropped"
+    );
     world.cluster.agent_says(world.link, ToMaster::ExecutorMessage(back));
     let events = world.cluster.take_events(stream);
     let told = events.iter().find(|event| event.r#type() == event::Type::Message);

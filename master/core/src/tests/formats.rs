@@ -43,7 +43,11 @@ fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
     let mut cluster = mixed();
     done(&mut cluster, says(1, "newer", 2));
     assert_eq!(cluster.registry.format(), 1);
-    assert_eq!(written(&cluster), [("", 0); 3], "an older master would lose it");
+    assert_eq!(
+        written(&cluster),
+        [("", 0); 3],
+        "nothing should be written that an older master would lose"
+    );
 
     let before = cluster.log.len();
     done(&mut cluster, says(3, "new", 2));

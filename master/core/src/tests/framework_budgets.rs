@@ -46,7 +46,7 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
             Err(message) => break message,
         }
     };
-    assert!((10..16).contains(&ids.len()), "{} of 78 KB each", ids.len());
+    assert!((10..16).contains(&ids.len()), "{} frameworks of 78 KB each were admitted", ids.len());
     assert!(refused.starts_with("the frameworks of principal 'bob'"), "{refused}");
     subscribe(&mut cluster, "ann", info.clone()).expect("another principal");
 
@@ -132,7 +132,7 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
         matches!(answer, ToAgent::Registered(_))
     };
     let admitted = (0..100).take_while(|number| register(*number, 1)).count();
-    assert!((10..16).contains(&admitted), "{admitted} with 77 KB each");
+    assert!((10..16).contains(&admitted), "{admitted} agents with 77 KB each were admitted");
     assert!(register(200, 0), "an agent without such frameworks");
 }
 

@@ -632,7 +632,10 @@ fn operator_operation_rescinds_needed_offers() {
     let offered = rig.next_offer();
     assert_eq!(offered.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
     rig.finish(&sent[0], 1);
-    assert!(rig.cluster.registry.operations.is_empty(), "the master acknowledges it");
+    assert!(
+        rig.cluster.registry.operations.is_empty(),
+        "the master should acknowledge the operation itself"
+    );
 }
 
 #[test]

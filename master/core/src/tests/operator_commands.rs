@@ -470,9 +470,15 @@ fn scheduled_maintenance_sends_inverse_offers() {
     assert_eq!(kinds(&mut cluster, stream), ["RESCIND"], "the offer had no unavailability");
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
-    let offer = events[0].offers.clone().expect("first").offers.remove(0);
+    let offer =
+        events[0].offers.clone().expect("the first event should have offers").offers.remove(0);
     assert_eq!(offer.unavailability.map(|u| u.start.nanoseconds), Some(100));
-    let asked = events[1].inverse_offers.clone().expect("then").inverse_offers.remove(0);
+    let asked = events[1]
+        .inverse_offers
+        .clone()
+        .expect("the second event should have inverse offers")
+        .inverse_offers
+        .remove(0);
     assert_eq!(asked.unavailability.start.nanoseconds, 100);
     assert_eq!(asked.agent_id.map(|id| id.value), Some(agent.clone()));
     for url in [offer.url, asked.url] {

@@ -177,7 +177,11 @@ fn rejects_agent_reregistration_by_other_principal() {
         let refused = refused.expect_err("another agent");
         assert!(refused.contains("belongs to the principal 'agent-1'"), "{refused}");
         assert_eq!(register(&mut cluster, link + 2, Some("agent-1"), Some(&id)), Ok(id.clone()));
-        assert_eq!(register(&mut cluster, link + 3, None, Some(&id)), Ok(id.clone()), "unproven");
+        assert_eq!(
+            register(&mut cluster, link + 3, None, Some(&id)),
+            Ok(id.clone()),
+            "an unauthenticated agent should be accepted"
+        );
         cluster = cluster.fail_over();
     }
     // Another principal may take over an agent, but only after an operator has deactivated the agent and it has

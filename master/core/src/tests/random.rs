@@ -378,6 +378,6 @@ proptest! {
         steps in proptest::collection::vec(step(), 1..120),
     ) {
         let first = play(&steps);
-        prop_assert_eq!(first, play(&steps), "same inputs, same outputs");
+        prop_assert_eq!(first, play(&steps), "the same inputs should give the same outputs");
     }
 }

@@ -47,7 +47,7 @@ fn refuses_a_framework_info_that_is_too_large() {
     }
     assert_eq!(cluster.log.len(), written, "nothing is written to the log");
     cluster.subscribe(v1::FrameworkInfo { labels: Some(label(60_000)), ..framework_info(true) });
-    assert!(cluster.log.len() > written, "60 KB of labels are taken");
+    assert!(cluster.log.len() > written, "60 KB of labels should be accepted");
 }
 
 #[test]

@@ -147,12 +147,12 @@ fn memory_of_queued_calls_is_limited() {
     (0..5).for_each(|request| send_with(&mut cluster, &slow, request, 20 << 20));
     assert_eq!(answered(&cluster, 0..5), [0, 4], "three calls of 20 MiB are queued");
     let Err(Refusal::Unavailable(reason)) = &cluster.replies[&RequestId(4)] else {
-        panic!("it is dropped");
+        panic!("the call should be dropped");
     };
     assert!(reason.starts_with("Call REVIVE dropped: more than 64 MiB of calls"), "{reason}");
     cluster.advance(ms(1000));
     send_with(&mut cluster, &slow, 5, 20 << 20);
-    assert_eq!(answered(&cluster, 0..6), [0, 1, 4], "there is room again");
+    assert_eq!(answered(&cluster, 0..6), [0, 1, 4], "the queue should have room again");
 }
 
 #[test]

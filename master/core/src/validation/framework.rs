@@ -237,7 +237,8 @@ mod tests {
             (FrameworkInfo { checkpoint: Some(true), ..info() }, "checkpoint"),
             (FrameworkInfo { principal: Some("p".into()), ..info() }, "principal"),
         ] {
-            let error = framework_update(&info(), &changed, false).expect_err("may not change");
+            let error = framework_update(&info(), &changed, false)
+                .expect_err("the update should be refused");
             assert!(error.starts_with(&format!("framework_info.{field} changed")), "{error}");
         }
     }

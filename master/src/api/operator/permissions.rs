@@ -135,7 +135,7 @@ mod tests {
             );
             assert!(
                 denied(r#"{"permissive": false}"#, &call).is_some(),
-                "{name} is open to everybody"
+                "{name} needs no permission"
             );
         }
     }

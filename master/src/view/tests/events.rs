@@ -42,7 +42,7 @@ impl Mirror {
     }
 
     async fn hear(&mut self) {
-        for piece in self.watch.records().await.expect("goes on") {
+        for piece in self.watch.records().await.expect("the event stream should stay open") {
             self.take(piece);
         }
     }
@@ -75,11 +75,12 @@ impl Mirror {
         }
         if let Some(added) = event.task_added {
             let before = self.tasks.insert(added.task.task_id.value.clone(), added.task.state());
-            assert_eq!(before, None, "added once");
+            assert_eq!(before, None, "a task should be added only once");
         }
         if let Some(updated) = event.task_updated {
             let id = updated.status.task_id.value.clone();
-            let state = self.tasks.get_mut(&id).expect("added before");
+            let state =
+                self.tasks.get_mut(&id).expect("an earlier event should have added the item");
             *state = updated.state();
         }
         if let Some(added) = event.agent_added {
@@ -87,7 +88,7 @@ impl Mirror {
         }
         if let Some(removed) = event.agent_removed {
             let at = self.agents.iter().position(|id| *id == removed.agent_id.value);
-            self.agents.remove(at.expect("added before"));
+            self.agents.remove(at.expect("an earlier event should have added the item"));
         }
         if let Some(added) = event.framework_added {
             self.frameworks.push(added.framework.framework_info.id.expect("an id").value);
@@ -95,7 +96,7 @@ impl Mirror {
         if let Some(removed) = event.framework_removed {
             let id = removed.framework_info.id.expect("an id").value;
             let at = self.frameworks.iter().position(|known| *known == id);
-            self.frameworks.remove(at.expect("added before"));
+            self.frameworks.remove(at.expect("an earlier event should have added the item"));
         }
     }
 }
@@ -200,7 +201,10 @@ async fn subscribers_of_one_principal_do_not_cut_off_others() {
     let mut ops = watch("ops");
     let mut guests = Vec::from_iter((0..30).map(|_| watch("guest")));
     assert_eq!(guests[20].records().await, Err(CloseReason::Oldest));
-    assert!(futures::poll!(Box::pin(ops.records())).is_pending(), "goes on");
+    assert!(
+        futures::poll!(Box::pin(ops.records())).is_pending(),
+        "the event stream should stay open"
+    );
     drop(guests);
     assert_eq!(view.subscribers(), 1);
 }
@@ -215,14 +219,14 @@ async fn disconnects_only_slow_subscriber() {
     big.statuses[0].message = Some("x".repeat(1 << 20));
     view.apply(framework("f"));
     view.pass().await;
-    quick.records().await.expect("goes on");
+    quick.records().await.expect("the event stream should stay open");
     for number in 0..100_u32 {
         let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][number as usize % 2];
         big.state = state as i32;
         big.statuses[0].state = state as i32;
         view.apply(ViewChange::Task(big.clone()));
         view.pass().await;
-        assert_eq!(quick.records().await.expect("goes on").len(), 1);
+        assert_eq!(quick.records().await.expect("the event stream should stay open").len(), 1);
     }
     let cut = slow.records().await.expect_err("too slow");
     assert_eq!(cut, CloseReason::Slow { behind: 101 });
@@ -243,7 +247,7 @@ async fn subscriber_takes_large_backlog_in_parts() {
         view.pass().await;
     }
     for _ in 0..3 {
-        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+        assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
 }
 
@@ -288,7 +292,7 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
     }
     view.pass().await;
     for _ in 0..3 {
-        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+        assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
 }
 
@@ -305,6 +309,6 @@ async fn json_subscriber_takes_events_by_their_json_size() {
     }
     view.pass().await;
     for _ in 0..3 {
-        assert_eq!(watch.records().await.expect("goes on").len(), 1);
+        assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
 }

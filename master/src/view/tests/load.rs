@@ -50,8 +50,11 @@ fn reads_are_consistent_and_do_not_block_writer() {
                     // The tasks are added in the order of their ids 0, 1, 2, …, so a consistent snapshot has all ids up
                     // to some number, without gaps.
                     let all = u32::try_from(ids.len()).expect("few");
-                    assert!(ids.iter().copied().eq(0..all), "a state of one moment");
-                    assert!(all >= seen, "time goes on");
+                    assert!(
+                        ids.iter().copied().eq(0..all),
+                        "the state should be a consistent snapshot"
+                    );
+                    assert!(all >= seen, "the task count should never decrease");
                     seen = all;
                     let agents = state.get_agents.expect("agents").agents;
                     let cpus: f64 = agents
@@ -59,7 +62,11 @@ fn reads_are_consistent_and_do_not_block_writer() {
                         .map(|agent| Resources::from_proto(&agent.allocated_resources))
                         .map(|resources| resources.expect("resources").cpus().to_f64())
                         .sum();
-                    assert_eq!(cpus, f64::from(all) * 0.5, "agents and tasks of one moment");
+                    assert_eq!(
+                        cpus,
+                        f64::from(all) * 0.5,
+                        "agents and tasks should come from the same snapshot"
+                    );
                     reads += 1;
                 }
             });
@@ -73,5 +80,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
     println!("a change takes {alone:?} alone and {beside:?} beside readers (median)");
     // Concurrent readers must not slow down changes much. If readers held the view's lock while encoding a response, a
     // change would wait for milliseconds.
-    assert!(beside < alone * 10 + Duration::from_micros(100), "{alone:?} alone, {beside:?} beside");
+    assert!(
+        beside < alone * 10 + Duration::from_micros(100),
+        "a change took {alone:?} without readers, {beside:?} with readers"
+    );
 }

@@ -327,7 +327,7 @@ fn check_framework(framework: &get_frameworks::Framework, model: &Model) {
 fn check_roles(view: &View, model: &Model) {
     let roles = read(view, Read::Roles).get_roles.expect("roles").roles;
     for role in roles {
-        let id = role.name.strip_prefix("role-").expect("a role of ours");
+        let id = role.name.strip_prefix("role-").expect("the role should start with `role-`");
         let tasks = model.tasks.iter().filter(|((f, _), (_, state))| f == id && held(*state));
         let offers = model.offers.values().filter(|(f, _)| f == id);
         let executors = of_executors(model, |(f, _, _)| f == id).count() as f64;

@@ -70,7 +70,11 @@ fn filter_blocks_only_declined_resources_until_it_expires() {
     );
 
     recover(&mut a, at(20), "A", "s1", &room(1, 100).allocate("r"), None);
-    assert_eq!(allocate(&mut a, at(20)), ["A r s1 cpus:4; mem:400"], "more than was refused");
+    assert_eq!(
+        allocate(&mut a, at(20)),
+        ["A r s1 cpus:4; mem:400"],
+        "more resources than were refused should be offered"
+    );
 
     recover(&mut a, at(30), "A", "s1", &room(4, 400).allocate("r"), refuse);
     assert_eq!(allocate(&mut a, at(5000)), NONE);
@@ -274,7 +278,11 @@ fn existing_usage_counts_before_framework_is_added() {
     a.add_agent(at(0), &"s1".into(), room(4, 400), used, AgentOptions::default());
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     a.add_framework(at(0), &"B".into(), in_roles(&["r"]));
-    assert_eq!(allocate(&mut a, at(0)), ["B r s1 cpus:1; mem:100"], "A holds more");
+    assert_eq!(
+        allocate(&mut a, at(0)),
+        ["B r s1 cpus:1; mem:100"],
+        "framework A has the larger share"
+    );
     a.charge(&"C".into(), &"s1".into(), &room(1, 0).allocate("r"));
     recover(&mut a, at(10), "A", "s1", &room(0, 300).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(10)), ["B r s1 mem:300"], "cpus are over-committed");

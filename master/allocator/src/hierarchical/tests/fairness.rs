@@ -109,7 +109,7 @@ proptest! {
         let mut claimed = demands;
         claimed[0] = (claimed[0].0 + more.0, claimed[0].1 + more.1);
         let lying = fill(TOTAL, &claimed, &weights)[0];
-        prop_assert!(lying <= honest + 1, "{lying} instead of {honest}");
+        prop_assert!(lying <= honest + 1, "lying gave {lying} tasks instead of {honest}");
     }
 
     /// Frameworks that decline every offer do not starve other frameworks.

@@ -72,7 +72,7 @@ fn hold_back_expires_and_has_cooldown() {
     recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);
-    assert_eq!(allocate(&mut a, at(111_000)), [""; 0], "kept once more");
+    assert_eq!(allocate(&mut a, at(111_000)), [""; 0], "the resources should be held back again");
     a.suppress(&"large".into(), &[]);
     recover(&mut a, at(112_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(112_000)), ["small r s1 cpus:2; mem:200"]);

@@ -58,7 +58,7 @@ fn regained_quota_is_offered_on_other_agents() {
     let part = room(2, 0).allocate("a");
     recover(&mut allocator, at(10), "f", "s1", &part, Some(Duration::from_secs(60)));
     let lines = allocate(&mut allocator, at(20));
-    assert_eq!(lines, ["f a s2 cpus:2"], "s1 is refused, the others were held back");
+    assert_eq!(lines, ["f a s2 cpus:2"], "s1 was refused, and the other agents were held back");
     allocator.set_quota(at(30), "a", Quota::default());
     assert_eq!(allocate(&mut allocator, at(40)), ["f a s2 cpus:2", "f a s3 cpus:4"]);
 }
@@ -270,7 +270,7 @@ proptest! {
                 owed.sum()
             };
             let short = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
-            prop_assert!(short(&given) <= short(&before), "{} is owed, {} is free", owed(&given), free(&given, &agents));
+            prop_assert!(short(&given) <= short(&before), "guarantees need {}, but {} is free", owed(&given), free(&given, &agents));
         }
         // Let all decline filters expire.
         for _ in 0..20 {

@@ -181,7 +181,10 @@ fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
     let mut rig = Rig::new();
     rig.cluster.operate(&rig.agent, reserve("disk:300")).expect("reserved");
     rig.cluster.operate(&rig.agent, create_many()).expect("created");
-    let refused = rig.cluster.operate(&rig.agent, destroy(volume("0", 1))).expect_err("too many");
+    let refused = rig
+        .cluster
+        .operate(&rig.agent, destroy(volume("0", 1)))
+        .expect_err("the request should exceed the limit");
     assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("256 volumes")), "{refused}");
 
     let sent = rig.sent();
