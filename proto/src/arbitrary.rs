@@ -56,7 +56,8 @@ impl<'a> Tape<'a> {
 
 impl Descriptors {
     pub fn new() -> Self {
-        let set = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET).expect("own descriptors");
+        let set = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET)
+            .expect("the generated descriptors should decode");
         let mut all = Self { messages: BTreeMap::new(), enums: BTreeMap::new() };
         for file in set.file {
             let scope = format!(".{}", file.package());

@@ -21,11 +21,12 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     // return an equal message.
     let (bytes, _) = all.bytes(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
-    let again: T = decode_checked(&message.encode_to_vec()).expect("own bytes");
+    let again: T =
+        decode_checked(&message.encode_to_vec()).expect("the encoded message should decode");
     assert_eq!(message, again, "{name}");
     let text = json::to_vec(&message);
     assert!(!text.contains(&b'\n'), "a newline in {name}");
-    let again: T = json::from_slice(&text).expect("own text");
+    let again: T = json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(message, again, "{name}: {}", String::from_utf8_lossy(&text));
     assert_eq!(message.encode_to_vec(), again.encode_to_vec());
 
@@ -34,11 +35,11 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     let (bytes, _) = all.bytes(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);
-    let again: T = json::from_slice(&text).expect("own text");
+    let again: T = json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(text, json::to_vec(&again), "{name}");
     // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict Mesos clients reject
     // unknown fields.
-    let tree = serde_json::from_slice(&text).expect("own text");
+    let tree = serde_json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(all.own_field_in(name, &tree), None, "{tree}");
 }
 
