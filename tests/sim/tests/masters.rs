@@ -23,7 +23,7 @@ fn assert_passes(seed: u64) -> Outcome {
 #[test]
 fn fixed_seeds_pass() {
     let work = (0..FIXED).map(|seed| assert_passes(seed).work).sum::<u64>();
-    assert!(work > 50 * FIXED, "clients had only {work} answers in {FIXED} runs");
+    assert!(work > 50 * FIXED, "clients received only {work} responses in {FIXED} runs");
 }
 
 #[test]

@@ -72,7 +72,10 @@ impl World {
     }
 
     fn process(&self, id: u64) -> &Process {
-        self.members[&id].process.as_ref().unwrap_or_else(|| panic!("{id} lives"))
+        self.members[&id]
+            .process
+            .as_ref()
+            .unwrap_or_else(|| panic!("member {id} should be running"))
     }
 
     fn status(&self, id: u64) -> Status {
