@@ -691,7 +691,7 @@ mod tests {
         let master = format!("--master=file://{}", file.path().display());
         let Line { flags } = clap::Parser::parse_from(["agent", master.as_str()]);
         let is_hidden = |content: &str| {
-            std::fs::write(file.path(), content).expect("is written");
+            std::fs::write(file.path(), content).expect("the file should be written");
             flags.secret_paths(flags.master_password_file()).iter().any(|path| path == file.path())
         };
         assert!(is_hidden("zk://me:pw@a/m\n"));
@@ -702,7 +702,7 @@ mod tests {
     #[test]
     fn reads_values_from_files() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), "cpus:2;mem:64\n").expect("is written");
+        std::fs::write(file.path(), "cpus:2;mem:64\n").expect("the file should be written");
         let parse = |value: &str| {
             let line = [
                 "agent".to_owned(),

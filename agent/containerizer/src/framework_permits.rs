@@ -75,10 +75,10 @@ mod tests {
             tokio::time::timeout(Duration::from_millis(20), places.acquire(framework, "")).await
         };
         let held = [places.acquire(&slow, "").await, places.acquire(&slow, "").await];
-        soon(&slow).await.expect_err("all places are taken");
-        let own = soon(&other).await.expect("a place of its own").unwrap();
+        soon(&slow).await.expect_err("no permit should be free");
+        let own = soon(&other).await.expect("another framework should get a permit").unwrap();
         drop(held);
-        let again = soon(&slow).await.expect("places were given back").unwrap();
+        let again = soon(&slow).await.expect("the permits should be released").unwrap();
         drop((own, again));
         let _last = places.acquire(&other, "").await;
         assert_eq!(places.frameworks.by_name.lock().unwrap().len(), 1);

@@ -173,7 +173,7 @@ impl Fixture {
         tokio::time::timeout(WAIT_TIMEOUT, self.events.recv())
             .await
             .expect("an event in time")
-            .expect("the containerizer lives")
+            .expect("the containerizer should be running")
     }
 
     async fn started(&mut self) -> (i32, u64) {
@@ -210,7 +210,7 @@ impl Fixture {
 
     fn sandbox(&self, id: &str) -> PathBuf {
         let places = self.containers.paths(&"a".into(), &"f".into(), &id.into(), &id.into());
-        places.expect("places").sandbox
+        places.expect("sandbox paths").sandbox
     }
 
     fn record(&self, id: &str, pid: i32, start_time_ticks: u64) -> ContainerRecord {

@@ -272,7 +272,7 @@ mod tests {
             assert_eq!((meta.uid(), meta.gid()), (65534, 65534), "{path:?}");
         }
         let mode = fs::metadata(&first.path).expect("metadata").mode();
-        assert_eq!(mode & 0o777, 0o700, "only its user reads it");
+        assert_eq!(mode & 0o777, 0o700, "only the owner should have access");
         assert_eq!(SandboxId::of_path(work.path(), &first.path), Some(of("c1")));
         assert_eq!(SandboxId::of_path(work.path(), &first.path.join("stdout")), None);
         let runs = first.path.parent().expect("parent");

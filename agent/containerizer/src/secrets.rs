@@ -217,10 +217,10 @@ mod tests {
         let of = |role| Recipient { framework: &framework, role };
         let cancellation = CancellationToken::new();
         let get = |name, key| secrets.resolve(&named(name, key), of("web/front"), &cancellation);
-        assert_eq!(get("token", None).expect("its own"), b"w");
+        assert_eq!(get("token", None).expect("the role's secret should resolve"), b"w");
         let shared = secrets.resolve(&named("token", None), of("*"), &cancellation);
-        assert_eq!(shared.expect("for all"), b"t");
-        assert_eq!(get("db", Some("password")).expect("there"), b"p");
+        assert_eq!(shared.expect("the shared secret should resolve"), b"t");
+        assert_eq!(get("db", Some("password")).expect("the secret should resolve"), b"p");
         for (name, key) in [
             ("../../other", None),
             ("link", None),

@@ -365,7 +365,11 @@ mod tests {
         fs::write(path.join("data"), "mine").unwrap();
         let error = volumes.make(&one).unwrap_err().to_string();
         assert!(error.contains("holds files that belong to no volume"), "{error}");
-        assert_eq!(fs::read(path.join("data")).unwrap(), b"mine", "nothing is deleted for it");
+        assert_eq!(
+            fs::read(path.join("data")).unwrap(),
+            b"mine",
+            "the existing file should be kept"
+        );
         volumes.remove(&one);
         assert!(!path.exists());
         volumes.make(&one).unwrap();

@@ -266,7 +266,7 @@ mod tests {
             directory: b"/tmp".to_vec(),
             ..EnterCall::default()
         };
-        EnterPlan::new(call.clone(), descriptors(5)).expect("it is fine");
+        EnterPlan::new(call.clone(), descriptors(5)).expect("the call should be valid");
         change(&mut call);
         let error = EnterPlan::new(call, descriptors(5)).expect_err("must be refused");
         assert!(error.contains(fragment), "{error}");

@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn descriptors_are_counted_and_the_exit_file_must_be_readable() {
-        ExecPlan::new(call(), descriptors(21)).expect("five and sixteen cgroups");
+        ExecPlan::new(call(), descriptors(21)).expect("21 descriptors should be accepted");
         for count in [0, 4, 22] {
             let error = ExecPlan::new(call(), descriptors(count)).expect_err("wrong count");
             assert!(error.contains("descriptors"), "{error}");

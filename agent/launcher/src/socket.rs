@@ -69,7 +69,7 @@ mod tests {
         let deep = directory.path().join("d".repeat(90)).join("e".repeat(90));
         std::fs::create_dir_all(&deep).expect("directories");
         for path in [directory.path().join("s"), deep.join("launcher.sock")] {
-            connect_to(&path).expect_err("nobody listens");
+            connect_to(&path).expect_err("connecting without a listener should fail");
             let listener = listen_at(&path).expect("listen");
             connect_to(&path).expect("connect");
             let mode = std::fs::metadata(&path).expect("bound").permissions();

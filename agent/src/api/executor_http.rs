@@ -90,6 +90,9 @@ mod tests {
         let endless = Body::from_stream(futures::stream::pending::<std::io::Result<Bytes>>());
         let request = http::Request::post("/").header(header::CONTENT_TYPE, "application/json");
         let response = handle(context, request.body(endless).unwrap()).now_or_never();
-        assert_eq!(response.expect("does not wait").status(), StatusCode::UNAUTHORIZED);
+        assert_eq!(
+            response.expect("the response should be immediate").status(),
+            StatusCode::UNAUTHORIZED
+        );
     }
 }

@@ -76,10 +76,10 @@ mod tests {
         let check = |id| check(runtime.path(), Path::new("/w"), id);
         check(None).expect("a first start");
         set(runtime.path(), "c-S1");
-        check(Some("c-S1")).expect("the same");
+        check(Some("c-S1")).expect("the same id should be accepted");
         let text = check(None).expect_err("vanished").to_string();
         assert!(text.contains("agent 'c-S1' runs") && text.contains("are missing"), "{text}");
-        let text = check(Some("c-S2")).expect_err("another").to_string();
+        let text = check(Some("c-S2")).expect_err("a different id should fail").to_string();
         assert!(text.contains("those of agent 'c-S2'"), "{text}");
         clear(runtime.path());
         check(None).expect("the previous agent has left the cluster");

@@ -261,8 +261,10 @@ mod tests {
         let flags = AccessFlags::default();
         let key = flags.key(directory.path()).expect("made");
         assert_eq!((key.len(), &flags.key(directory.path()).expect("found")), (KEY_BYTES, &key));
-        let mode =
-            fs::metadata(directory.path().join(EXECUTOR_KEY)).expect("there").permissions().mode();
+        let mode = fs::metadata(directory.path().join(EXECUTOR_KEY))
+            .expect("the file should exist")
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o777, 0o600);
         let named = AccessFlags { jwt_secret_key: Some("/none".into()), ..AccessFlags::default() };
         named.key(directory.path()).expect_err("a configured key file must exist");

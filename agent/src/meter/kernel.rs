@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn delays_have_bounds_and_quantiles() {
         let all = BTreeSet::from(Feature::ALL);
-        let told = |usage: &Usage| statistics(usage, &all).scheduler.expect("it is counted");
+        let told = |usage: &Usage| statistics(usage, &all).scheduler.expect("scheduler statistics");
         assert_eq!(told(&used()).run_delays, []);
         assert_eq!(told(&used()).run_delay_p99_ns, None);
         let mut usage = used();

@@ -235,7 +235,7 @@ mod tests {
         // store with tasks always has those two records, so the repair reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
-        let again = repair(work.path(), true).expect("looks");
+        let again = repair(work.path(), true).expect("the repair should succeed");
         assert_eq!(again.kept, [("tasks", 1), ("containers", 0), ("executors", 0)]);
         assert!(again.replaced.is_none() || !again.is_sound(), "{again}");
     }
@@ -257,7 +257,7 @@ mod tests {
             .put(TASKS, &b"f\0other"[..], task("stranger", "2").encode_to_vec())
             .put(CONTAINERS, &b"1"[..], container.encode_to_vec());
         fill(work.path(), batch);
-        let dry = repair(work.path(), false).expect("looks");
+        let dry = repair(work.path(), false).expect("the repair should succeed");
         assert!(dry.replaced.is_none());
         let report = repair(work.path(), true).expect("repairs");
         assert_eq!(report.lost, dry.lost);
@@ -268,7 +268,8 @@ mod tests {
         }
         assert!(report.replaced.is_some_and(|kept| kept.is_dir()));
         let store = Store::open(store_path(work.path()), &layout()).expect("opens");
-        let identity = store.get(AGENT, IDENTITY).expect("reads").expect("is there");
+        let identity =
+            store.get(AGENT, IDENTITY).expect("reads").expect("the identity should exist");
         let identity = AgentIdentity::decode(identity.as_slice()).expect("decodes");
         assert_eq!((identity.highest_term, identity.boot_id.as_str()), (5, "boot"));
         assert_eq!(store.scan(TASKS, []).count(), 1);

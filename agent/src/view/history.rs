@@ -50,7 +50,7 @@ mod tests {
         }
         assert_eq!(push(4, 10), [2, 3, 4]);
         assert_eq!(push(5, 85), [4, 5]);
-        assert_eq!(push(6, 500), [6], "the newest is kept");
+        assert_eq!(push(6, 500), [6], "the newest entry should be kept");
         assert_eq!(push(7, 10), [7]);
     }
 }

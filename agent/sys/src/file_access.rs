@@ -93,7 +93,7 @@ mod tests {
             assert_eq!(opens(mode, owner, group, user), expected, "{mode:o} {owner} {group}");
         }
         assert!(opens(0, 4001, 4002, FileAccess { uid: 0, gid: 0, groups: &[] }));
-        File::open(&path).expect("this thread is root as before");
+        File::open(&path).expect("the thread should be root again");
         fs::remove_file(path).expect("removes");
     }
 

@@ -60,10 +60,10 @@ mod tests {
         assert!(left >= FIRST);
         let taken = inherited_descriptors().expect("take");
         assert!(taken.contains_key(&left));
-        assert!(!taken.contains_key(&own.as_raw_fd()), "it is owned here");
+        assert!(!taken.contains_key(&own.as_raw_fd()), "an owned descriptor should not be taken");
         // SAFETY: reads a flag.
         let flags = unsafe { libc::fcntl(left, libc::F_GETFD) };
         assert_eq!(flags, libc::FD_CLOEXEC);
-        inherited_descriptors().expect_err("once only");
+        inherited_descriptors().expect_err("a second call should fail");
     }
 }

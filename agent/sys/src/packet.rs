@@ -170,7 +170,8 @@ mod tests {
         drop(left);
         let packet = receive_packet(right.as_fd(), &mut [0; 8], true).expect("receive");
         assert_eq!((packet.length, packet.descriptors.len()), (0, 0));
-        let error = send_packet(right.as_fd(), b"x", &[], true).expect_err("nobody there");
+        let error = send_packet(right.as_fd(), b"x", &[], true)
+            .expect_err("the peer should be unreachable");
         assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
     }
 

@@ -180,12 +180,13 @@ fn admits_every_task_of_a_burst() {
             scope.spawn(move || Vec::from_iter(numbers.map(task)))
         };
         let threads = Vec::from_iter((0..THREADS).map(take));
-        let taken = threads.into_iter().map(|thread| thread.join().expect("takes all"));
+        let taken =
+            threads.into_iter().map(|thread| thread.join().expect("the thread should not panic"));
         Vec::from_iter(taken.flatten())
     });
     assert_eq!(accounting.snapshot().expect("reads").len(), TASKS);
     for task in &taken {
-        accounting.remove(task.id).expect("removes").expect("was there");
+        accounting.remove(task.id).expect("removes").expect("the task should be known");
     }
     assert_eq!(accounting.tasks().expect("reads"), []);
 }
@@ -205,7 +206,7 @@ fn removal_deletes_port_and_device_grants() {
         let usage = accounting.remove(task.id).expect("removes").expect("a task");
         execs += usage.counters.execs;
         exits += usage.counters.exits;
-        assert_eq!(accounting.remove(task.id).expect("looks"), None);
+        assert_eq!(accounting.remove(task.id).expect("a second removal should succeed"), None);
         std::fs::remove_dir(&task.cgroup).expect("an empty cgroup");
     }
     assert_eq!((execs, exits), (TASKS, TASKS));
@@ -217,7 +218,7 @@ fn removal_deletes_port_and_device_grants() {
     drop(accounting);
     let accounting = rig.open();
     assert_eq!(accounting.tasks().expect("reads"), []);
-    accounting.discard().expect("goes");
+    accounting.discard().expect("the accounting should be discarded");
     assert_eq!(std::fs::read_dir(rig.bpffs().join("mezzo")).expect("lists").count(), 0);
 }
 

@@ -72,12 +72,14 @@ fn full_map_rejects_task_without_leaving_entries() {
     let error = accounting.admit(tasks[2].id, &Grant::default()).expect_err("must not fit");
     assert!(matches!(error, AdmitError::Full { capacity: 2, .. }), "{error}");
     assert_eq!(accounting.tasks().expect("reads").len(), 2);
-    let again = Accounting::open(&rig.options(), &[]).expect("takes it over");
+    let again = Accounting::open(&rig.options(), &[]).expect("the pinned maps should be adopted");
     assert_eq!(
         again.capacity(),
         2,
         "the adopted maps must keep their capacity instead of taking the requested capacity"
     );
     accounting.remove(tasks[0].id).expect("removes");
-    accounting.admit(tasks[2].id, &Grant::default()).expect("fits now");
+    accounting
+        .admit(tasks[2].id, &Grant::default())
+        .expect("the task should fit after the removal");
 }

@@ -77,7 +77,7 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     }
     assert_eq!(pinned.len(), 15, "{pinned:?}");
 
-    accounting.discard().expect("goes");
+    accounting.discard().expect("the accounting should be discarded");
     eventually("the kernel to let go", || attached(root).is_empty().then_some(()));
 }
 

@@ -115,14 +115,14 @@ fn daemon_ports_are_refused_under_every_policy() {
     options.daemon_ports = vec![31892];
     drop(accounting);
     let observed = ports(PortPolicy::Observe, false, &[]);
-    let accounting =
-        Accounting::open(&options, &[(running.id, observed.clone())]).expect("opens again");
+    let accounting = Accounting::open(&options, &[(running.id, observed.clone())])
+        .expect("accounting should reopen");
     assert_eq!(bind(&running, &["31890", "31892"]), [ALL_REFUSED, ALL_REFUSED]);
     // If the agent restarts while no task runs, the set of denied daemon ports is reset. Tasks may then bind the ports
     // that daemons no longer use.
     drop(accounting);
     options.daemon_ports = vec![31891];
-    let accounting = Accounting::open(&options, &[]).expect("opens once more");
+    let accounting = Accounting::open(&options, &[]).expect("accounting should reopen");
     let later = rig.granted(&accounting, "later", &observed);
     assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_FINE, ALL_REFUSED, ALL_FINE]);
 }
@@ -147,7 +147,10 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     eventually("a dropped packet", || {
         (task.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
-    assert!(trying.try_wait().expect("looks").is_none(), "the client must not have connected");
+    assert!(
+        trying.try_wait().expect("a second removal should succeed").is_none(),
+        "the client must not have connected"
+    );
     trying.kill().expect("kills");
     trying.wait().expect("waits");
 }
@@ -176,7 +179,10 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     eventually("a dropped packet", || {
         (strict.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
-    assert!(trying.try_wait().expect("looks").is_none(), "the client must not have connected");
+    assert!(
+        trying.try_wait().expect("a second removal should succeed").is_none(),
+        "the client must not have connected"
+    );
     trying.kill().expect("kills");
     trying.wait().expect("waits");
     assert_eq!(lenient.usage(&accounting).counters.listen_drops, 0);

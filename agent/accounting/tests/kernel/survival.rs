@@ -32,7 +32,7 @@ impl<'a> Prober<'a> {
     fn goes_on(&mut self, counted: impl Fn(&Task) -> u64) {
         let before = counted(self.task);
         eventually("a hundred refusals", || (counted(self.task) >= before + 100).then_some(()));
-        let ended = self.served.child.try_wait().expect("looks");
+        let ended = self.served.child.try_wait().expect("a second removal should succeed");
         assert!(ended.is_none(), "a forbidden port was bound");
     }
 }
@@ -137,7 +137,8 @@ fn replacing_programs_keeps_enforcement_and_counters() {
         bytes.extend(vec![0; round * 8]);
         options.object = Object::new(bytes);
         let before = task.usage(&first).counters.port_denials;
-        let next = Accounting::open(&options, &[(task.id, grant.clone())]).expect("takes over");
+        let next = Accounting::open(&options, &[(task.id, grant.clone())])
+            .expect("accounting should reopen");
         assert_eq!(next.state().take_over, ReuseOutcome::Replaced);
         assert_eq!(next.state().warnings(), Vec::<String>::new());
         assert!(task.usage(&next).counters.port_denials >= before);
@@ -156,7 +157,8 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
     let pins = rig.options().pins;
     let layout = fs::read_dir(&pins).expect("lists").flatten().next().expect("a layout").path();
     fs::rename(&layout, pins.join("v0")).expect("renames");
-    let new = Accounting::open(&rig.options(), &[(task.id, grant)]).expect("takes over");
+    let new =
+        Accounting::open(&rig.options(), &[(task.id, grant)]).expect("accounting should reopen");
     assert_eq!(new.state().take_over, ReuseOutcome::Renewed);
     assert!(!pins.join("v0").exists());
     prober.goes_on(denials(&new));

@@ -207,14 +207,14 @@ async fn check_kill(root: Root) {
     assert!(group.populated().expect("populated"));
     assert_eq!(root.cgroups.list().expect("list"), ["tree"]);
     assert!(!group.wait_empty(Duration::from_millis(1)).await.expect("wait"));
-    let again = root.cgroups.create("tree").expect_err("used once only");
+    let again = root.cgroups.create("tree").expect_err("a duplicate name should fail");
     assert!(matches!(again, CgroupError::NotFresh { .. }), "{again}");
 
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
     assert_eq!(root.cgroups.list().expect("list"), [""; 0]);
     assert!(root.cgroups.find("tree").expect("find").is_none());
-    group.destroy().await.expect("again is no error");
+    group.destroy().await.expect("a second destroy should succeed");
 }
 
 #[tokio::test]
@@ -237,7 +237,7 @@ async fn enforces_cpu_quota() {
     assert_eq!(first_line(&mut child), "up\n");
     // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does not depend on the
     // machine's load.
-    let cpu = || group.usage().expect("usage").cpu.expect("is counted");
+    let cpu = || group.usage().expect("usage").cpu.expect("usage should be counted");
     let begin = cpu();
     let deadline = Instant::now() + Duration::from_secs(60);
     let end = loop {
@@ -270,7 +270,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
         inside(&group, "tail -c 200M /dev/zero | tail -c 200M; echo survived; sleep 1000");
     let kills = tokio::time::timeout(Duration::from_secs(60), watch.next())
         .await
-        .expect("in time")
+        .expect("the wait should not time out")
         .expect("watch");
     assert!(kills >= 1);
     assert_eq!(first_line(&mut child), "survived\n");
@@ -286,7 +286,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
     }
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
-    assert!(watch.next().await.is_err(), "a watch ends with its group");
+    assert!(watch.next().await.is_err(), "the watch should end with its cgroup");
 }
 
 #[tokio::test]
@@ -312,7 +312,7 @@ fn total_pids_limit_is_below_the_kernel_limit() {
     assert_eq!(limits::pids_of_all(32_768, 192_690), 28_672);
     assert_eq!(limits::pids_of_all(4_194_304, 8_000), 7_000, "a small machine");
     let root = Root::new();
-    let pids = root.facts.hierarchy_of(Controller::Pids).expect("has pids");
+    let pids = root.facts.hierarchy_of(Controller::Pids).expect("a pids hierarchy");
     let limit = fs::read_to_string(pids.mount_point.join(&root.name).join("pids.max"));
     let limit: u64 = limit.expect("reads").trim().parse().expect("a number");
     let kernel = fs::read_to_string("/proc/sys/kernel/pid_max").expect("reads");
@@ -343,7 +343,7 @@ async fn limits_the_buffers_of_tcp_sockets() {
     let group = root.limited("tcp");
     let mut child = inside(&group, &format!("exec 2>&1; sleep 1000 | python3 -c \"{UNREAD}\""));
     assert_eq!(first_line(&mut child), "sent\n");
-    let used = group.usage().expect("usage").memory.expect("is counted").tcp_bytes;
+    let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
     // The upper bound is generous: the kernel allows each connection a few pages even beyond the limit.
@@ -357,8 +357,8 @@ async fn v1_controller_restricts_devices() {
     let root = Root::new();
     let v1 = Path::new("/sys/fs/cgroup/devices/devices.allow").exists();
     let group = root.cgroups.create("before").expect("create");
-    assert_eq!(root.cgroups.guard_devices().expect("can be asked"), v1);
-    assert_eq!(root.cgroups.guard_devices().expect("can be asked again"), v1);
+    assert_eq!(root.cgroups.guard_devices().expect("the first call should succeed"), v1);
+    assert_eq!(root.cgroups.guard_devices().expect("the second call should succeed"), v1);
     group.destroy().await.expect("destroy");
     let group = root.cgroups.create("guarded").expect("create");
     let mine = Device::character(195, 240, Access::READ_WRITE);
@@ -383,7 +383,7 @@ async fn v1_controller_restricts_devices() {
         deeper = group
             .directories()
             .find(|dir| dir.join("devices.list").exists())
-            .expect("it")
+            .expect("a devices cgroup")
             .join("deeper")
             .display(),
     );
@@ -396,13 +396,13 @@ async fn v1_controller_restricts_devices() {
     // no longer asks for that controller.
     let name = format!("{}-next", root.name);
     let first = Cgroups::open(&root.facts, &name, &ALL).expect("root");
-    assert!(first.guard_devices().expect("works"));
+    assert!(first.guard_devices().expect("devices should be guarded"));
     let orphan = first.create("orphan").expect("create");
     drop(first);
     let facts = root.facts.clone();
     let next = Cgroups::open(&facts, &name, &ALL).expect("root");
     let next = Root { cgroups: next, name, facts };
-    let found = next.cgroups.find("orphan").expect("find").expect("is there");
+    let found = next.cgroups.find("orphan").expect("find").expect("the cgroup should exist");
     assert!(found.directories().eq(orphan.directories()), "{found:?}");
     found.destroy().await.expect("destroy");
     assert!(!orphan.directories().any(Path::exists), "{orphan:?}");
@@ -415,7 +415,8 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
     // Other users must not be able to open the agent's root cgroup directory. Otherwise a task could lock the directory
     // after the agent exits, and so keep the agent from restarting.
-    let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("is there"));
+    let mode =
+        std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("the cgroup should exist"));
     assert_eq!(mode & 0o777, 0o711);
     for bad in ["", "..", "a/b", ".hidden", "launcher", "a b", "a\nb"] {
         assert!(matches!(root.cgroups.create(bad), Err(CgroupError::BadName { .. })), "{bad:?}");

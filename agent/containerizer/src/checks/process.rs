@@ -33,8 +33,8 @@ mod tests {
         let mut child = std::process::Command::new("sleep").arg("1000").spawn().expect("sleep");
         let pid = i32::try_from(child.id()).expect("pid");
         let ticks = mezzo_agent_sys::start_time(pid).expect("start time");
-        let pidfd = open((pid, ticks)).expect("it runs");
-        assert_eq!(read_of(&pidfd, || Ok(1)).expect("it runs"), 1);
+        let pidfd = open((pid, ticks)).expect("the process should be running");
+        assert_eq!(read_of(&pidfd, || Ok(1)).expect("the process should be running"), 1);
         child.kill().expect("kill");
         child.wait().expect("reap");
         assert!(read_of(&pidfd, || Ok(1)).is_err());

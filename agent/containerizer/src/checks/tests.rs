@@ -40,7 +40,7 @@ struct Task(Child);
 
 impl Task {
     fn new(command: &mut Command) -> Task {
-        Task(command.stdout(Stdio::piped()).spawn().expect("it starts"))
+        Task(command.stdout(Stdio::piped()).spawn().expect("the process should start"))
     }
 
     /// Starts a process in the test's own network namespace.
@@ -222,7 +222,7 @@ async fn connects_in_network_namespace_of_task() {
     );
     let mut line = String::new();
     let output = inside.0.stdout.take().expect("piped");
-    BufReader::new(output).read_line(&mut line).expect("it listens");
+    BufReader::new(output).read_line(&mut line).expect("the server should print a line");
     let port: u16 = line.trim().parse().expect("a port");
     assert_eq!(
         run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,

@@ -239,11 +239,13 @@ mod tests {
             let open = &open;
             scope.spawn(move || {
                 open("one", xz_file(b"content", 9)).expect("opens");
-                opened.send(()).expect("is awaited");
+                opened.send(()).expect("the receiver should exist");
             });
-            second.recv_timeout(Duration::from_millis(100)).expect_err("the first one is open");
+            second
+                .recv_timeout(Duration::from_millis(100))
+                .expect_err("the second decoder should wait");
             drop(first);
-            second.recv().expect("it is its turn");
+            second.recv().expect("the second decoder should open after the first closes");
         });
         let _first = open("one", zstd_file(b"content", true)).expect("opens");
         cancel.cancel();

@@ -24,7 +24,7 @@ fn library(directory: &Path, variant: &str) -> PathBuf {
         .args(["-shared", "-fPIC", &format!("-D{variant}"), "-o"])
         .args([&path, &source])
         .status()
-        .expect("there is a C compiler");
+        .expect("the C compiler should run");
     assert!(built.success());
     path
 }
@@ -33,7 +33,7 @@ fn node(directory: &Path, name: &str, minor: u32) -> PathBuf {
     let path = directory.join(name);
     let numbers = makedev(u64::from(NVIDIA), u64::from(minor));
     mknod(&path, SFlag::S_IFCHR, Mode::S_IRUSR | Mode::S_IWUSR, numbers)
-        .expect("makes nodes: run as root");
+        .expect("mknod should succeed; run as root");
     path
 }
 
@@ -82,9 +82,10 @@ fn distinguishes_failing_library_from_missing_library() {
     assert!(matches!(absent, NvmlOutcome::Absent), "{absent:?}");
     // If the NVML library fails, discovery succeeds and finds no GPUs.
     let options = GpuOptions { nvml_library: Some(broken), ..GpuOptions::default() };
-    assert!(discover(&options).expect("goes on").is_empty());
+    assert!(discover(&options).expect("discovery should not fail").is_empty());
     let options = GpuOptions { nvml_library: Some("/no/such.so".into()), ..GpuOptions::default() };
-    let refused = discover(&options).expect_err("the operator named it").to_string();
+    let refused =
+        discover(&options).expect_err("a missing configured library should fail").to_string();
     assert!(refused.starts_with("--nvml-library /no/such.so does not exist"), "{refused}");
 }
 
@@ -96,7 +97,7 @@ fn builds_inventory_from_gpu_devices_flag() {
         let options = GpuOptions { devices: paths.to_vec(), ..GpuOptions::default() };
         discover(&options).map_err(|error| crate::chain(&error))
     };
-    let found = named(&paths).expect("are there");
+    let found = named(&paths).expect("the devices should exist");
     let ids: Vec<&str> = found.gpus().iter().map(|gpu| gpu.id.as_str()).collect();
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
     assert_eq!(found.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
@@ -136,14 +137,22 @@ fn gpu_is_exclusive_until_released() {
     assert_eq!(gpus.resize(&one, 0), Ok(vec![]));
     assert_eq!(gpus.resize(&one, 1), Ok(vec!["a".to_owned()]));
     assert_eq!(gpus.resize(&one, 3), Ok(vec!["a".to_owned(), "b".to_owned(), "c".to_owned()]));
-    assert_eq!(gpus.resize(&one, 4).expect_err("there are three").free, 0);
-    assert_eq!(gpus.resize(&one, 1), Ok(vec!["a".to_owned()]), "the last ones go first");
+    assert_eq!(gpus.resize(&one, 4).expect_err("only three GPUs exist").free, 0);
+    assert_eq!(
+        gpus.resize(&one, 1),
+        Ok(vec!["a".to_owned()]),
+        "the last GPUs should be released first"
+    );
     assert_eq!(gpus.resize(&one, 0), Ok(vec![]));
     assert_eq!(gpus.assign(&one, 0), Ok(vec![]));
     assert_eq!(gpus.assign(&one, 2), Ok(vec!["a".to_owned(), "b".to_owned()]));
-    assert_eq!(gpus.assign(&one, 2), Ok(vec!["a".to_owned(), "b".to_owned()]), "it keeps them");
+    assert_eq!(
+        gpus.assign(&one, 2),
+        Ok(vec!["a".to_owned(), "b".to_owned()]),
+        "the container should keep its GPUs"
+    );
     assert_eq!(gpus.assign(&two, 1), Ok(vec!["c".to_owned()]));
-    let refused = gpus.assign(&three, 1).expect_err("none is free");
+    let refused = gpus.assign(&three, 1).expect_err("no GPU should be free");
     assert_eq!(refused.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
     assert_eq!(gpus.of(&three), [""; 0]);
     // The master may give an ended task's GPU to a new task while the old container is still being destroyed. So
@@ -151,7 +160,7 @@ fn gpu_is_exclusive_until_released() {
     gpus.end(&one);
     assert_eq!(gpus.assign(&three, 1), Ok(vec!["a".to_owned()]));
     assert!(!gpus.has_all(&three) && gpus.has_all(&one));
-    assert_eq!(gpus.assign(&four, 2).expect_err("one is promised").free, 1);
+    assert_eq!(gpus.assign(&four, 2).expect_err("one GPU is already assigned").free, 1);
     assert!(gpus.release(&one) && !gpus.release(&one));
     assert!(gpus.has_all(&three));
     assert_eq!(gpus.assign(&four, 1), Ok(vec!["b".to_owned()]));
@@ -172,12 +181,12 @@ fn recovers_assignments_from_records() {
     gpus.recover(&waited, &["a".to_owned()], false);
     gpus.recover(&runs, &["a".to_owned(), "gone".to_owned()], true);
     assert!(gpus.has_all(&runs) && !gpus.has_all(&waited));
-    assert_eq!(gpus.assign(&new, 1), Ok(vec!["b".to_owned()]), "neither a held nor an unknown one");
+    assert_eq!(gpus.assign(&new, 1), Ok(vec!["b".to_owned()]), "the GPU should be free and known");
     assert_eq!(gpus.of(&runs), ["a", "gone"]);
     gpus.release(&runs);
     gpus.release(&new);
     gpus.release(&waited);
-    assert_eq!(gpus.assign(&new, 3).expect_err("two are there").all, 2);
+    assert_eq!(gpus.assign(&new, 3).expect_err("only two GPUs exist").all, 2);
 }
 
 #[tokio::test]
@@ -186,10 +195,10 @@ async fn next_container_waits_until_gpu_is_released() {
     let device = Device::character(NVIDIA, 0, Access::READ_WRITE);
     let gpu = Gpu { id: "a".into(), path: "/dev/a".into(), device, vendor: Vendor::Unknown };
     let gpus = Gpus::new(Inventory::new(vec![gpu]).0, 1);
-    gpus.assign(&one, 1).expect("is free");
+    gpus.assign(&one, 1).expect("the GPU should be free");
     gpus.turn(&one).await;
     gpus.ending(&one);
-    gpus.assign(&two, 1).expect("is becoming free");
+    gpus.assign(&two, 1).expect("the GPU of an ending container should be assignable");
     let mut turn = std::pin::pin!(gpus.turn(&two));
     assert!(futures::poll!(&mut turn).is_pending());
     gpus.release(&one);

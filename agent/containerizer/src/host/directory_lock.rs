@@ -34,8 +34,9 @@ mod tests {
     #[test]
     fn waits_for_another_process_and_gives_up() {
         let directory = tempfile::tempdir().expect("a directory");
-        let lock = |timeout| lock_directory(directory.path(), timeout).expect("can be opened");
-        let first = lock(Duration::ZERO).expect("is free");
+        let lock =
+            |timeout| lock_directory(directory.path(), timeout).expect("the directory should open");
+        let first = lock(Duration::ZERO).expect("the lock should be free");
         assert!(lock(Duration::from_millis(20)).is_none());
         std::thread::scope(|scope| {
             let second = scope.spawn(|| lock(Duration::from_secs(60)));

@@ -43,14 +43,18 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a/b/c");
         // Create the parent with the mode that a umask of 077 would give.
-        DirBuilder::new().mode(0o700).create(directory.path().join("a")).expect("is made");
-        create_open(&path).expect("is made");
-        create_open(&path).expect("is there");
+        DirBuilder::new()
+            .mode(0o700)
+            .create(directory.path().join("a"))
+            .expect("the directory should be created");
+        create_open(&path).expect("the directory should be created");
+        create_open(&path).expect("an existing directory should be accepted");
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&directory.path().join("a/b"))), (MODE, MODE));
-        fs::set_permissions(directory.path(), Permissions::from_mode(MODE)).expect("is opened");
+        fs::set_permissions(directory.path(), Permissions::from_mode(MODE))
+            .expect("the mode should be set");
         assert_eq!(closed_above(&path), Some(directory.path().join("a")));
-        fs::write(directory.path().join("file"), "").expect("is written");
+        fs::write(directory.path().join("file"), "").expect("the file should be written");
         create_open(&directory.path().join("file")).expect_err("a file is in the way");
     }
 }

@@ -230,7 +230,9 @@ mod tests {
             let demand =
                 ContainerDemand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
             let mut plan = IsolationPlan::default();
-            MemoryIsolator::default().prepare(&demand, &mut plan).expect("is planned");
+            MemoryIsolator::default()
+                .prepare(&demand, &mut plan)
+                .expect("the plan should be prepared");
             plan.process.oom_score_adj
         };
         assert_eq!(score("cpus:1;mem:64", None), 0);

@@ -124,19 +124,22 @@ mod tests {
         };
         let named = |name: &str| SystemCalls::Profile(name.to_owned());
         assert_eq!(
-            planned(SystemCalls::Default).expect("usual"),
+            planned(SystemCalls::Default).expect("the default profile"),
             (Filter::of_tasks(0).expect("valid").program().to_vec(), true)
         );
         assert_eq!(planned(SystemCalls::All).expect("none"), (Vec::new(), false));
         let own = Filter::new(profile, 0).expect("valid");
-        assert_eq!(planned(named("own.json")).expect("its own"), (own.program().to_vec(), false));
+        assert_eq!(
+            planned(named("own.json")).expect("the named profile should load"),
+            (own.program().to_vec(), false)
+        );
         for name in ["none.json", "../own.json", "/etc/passwd", ""] {
             planned(named(name)).expect_err(name);
         }
         let usual = Profiles { usual: Some("own.json".to_owned()), ..profiles };
         assert_eq!(SeccompIsolator::new(usual, 0).expect("valid").usual, own);
         let nowhere = Profiles { directory: None, usual: Some("own.json".to_owned()) };
-        let error = SeccompIsolator::new(nowhere, 0).expect_err("nowhere");
+        let error = SeccompIsolator::new(nowhere, 0).expect_err("no directory is set");
         assert!(error.to_string().contains("--seccomp-config-dir"), "{error}");
     }
 }

@@ -88,7 +88,7 @@ async fn check_runs_in_context_of_command() {
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;
-    assert!(!f.containers.check(&"c1".into(), check("true", None)), "it is gone");
+    assert!(!f.containers.check(&"c1".into(), check("true", None)), "the container should be gone");
     f.finish().await;
 }
 

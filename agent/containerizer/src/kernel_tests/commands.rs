@@ -16,9 +16,16 @@ async fn runs_isolated_command_and_reports_status() {
     let stdout = f.output("c1", "stdout");
     let (own_pid, rest) = stdout.split_once(' ').expect("pid and rest");
     assert_eq!(rest, expected);
-    assert!(own_pid.parse::<i32>().expect("a pid") < 10, "numbers of its own: {stdout}");
+    assert!(
+        own_pid.parse::<i32>().expect("a pid") < 10,
+        "the task should have its own pid namespace: {stdout}"
+    );
     assert_eq!(f.output("c1", "stderr"), "nobody\n");
-    assert_eq!(groups(&f.root), ["c1"], "it is destroyed on order only");
+    assert_eq!(
+        groups(&f.root),
+        ["c1"],
+        "the cgroup should remain until the container is destroyed"
+    );
     f.containers.destroy(&"c1".into());
     f.destroyed("c1").await;
     f.finish().await;

@@ -68,7 +68,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     ] {
         assert!(environment.lines().any(|has| has == line), "{line} in {environment}");
     }
-    assert!(!environment.contains("MESOS_TASK_ID"), "it is no task");
+    assert!(!environment.contains("MESOS_TASK_ID"), "an executor should have no task id");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
     assert_eq!(f.exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"e1".into());

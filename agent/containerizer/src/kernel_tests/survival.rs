@@ -130,7 +130,7 @@ async fn new_agent_upgrades_the_running_launcher() {
         ObservedState::Running { .. } => assert_eq!(f.exited().await, CommandExit::Status(8 << 8)),
         ObservedState::Ended { ending, .. } => assert_eq!(ending, CommandExit::Status(8 << 8)),
         ObservedState::NotStarted | ObservedState::Launching | ObservedState::Failed { .. } => {
-            panic!("it ran")
+            panic!("the container should have started")
         }
     }
     f.containers.launch(spec("new", "exit 5"));
@@ -192,8 +192,10 @@ async fn a_launch_is_cancelled_while_it_fetches() {
         task.command.as_mut().expect("command").uris.push(uri);
     }));
     let accepted = tokio::task::spawn_blocking(move || server.accept().expect("a connection"));
-    let _connection =
-        tokio::time::timeout(WAIT_TIMEOUT, accepted).await.expect("in time").expect("accepted");
+    let _connection = tokio::time::timeout(WAIT_TIMEOUT, accepted)
+        .await
+        .expect("the wait should not time out")
+        .expect("accepted");
     f.containers.destroy(&"slow".into());
     f.destroyed("slow").await;
     f.finish().await;

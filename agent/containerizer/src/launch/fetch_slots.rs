@@ -228,7 +228,7 @@ mod tests {
                 while let Some(started) = queue.poll_start() {
                     let running = launches.iter().filter(|(.., runs)| *runs).count();
                     let of = launches.iter().find(|(ticket, ..)| *ticket == started);
-                    let framework = of.expect("a launch that waits").1;
+                    let framework = of.expect("the started launch should be known").1;
                     let mut own = launches.iter_mut().filter(|(_, of, _)| *of == framework);
                     let oldest = own.find(|(.., runs)| !*runs).expect("waits");
                     prop_assert_eq!(oldest.0, started);
@@ -250,9 +250,9 @@ mod tests {
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_place = frameworks.contains(framework);
-                    prop_assert!(has_place || running >= FRAMEWORK_SLOTS, "waits for frameworks");
+                    prop_assert!(has_place || running >= FRAMEWORK_SLOTS, "framework has no slot");
                     let has_place = principals.contains(&principal(*framework));
-                    prop_assert!(has_place || running == SLOTS, "waits for other principals");
+                    prop_assert!(has_place || running == SLOTS, "principal has no slot");
                 }
                 if launches.is_empty() {
                     prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());
@@ -297,12 +297,13 @@ mod tests {
             held.push(slots.acquire(&slow, None).await);
         }
         soon(&slots, &slow).await.expect_err("all slots are taken");
-        let first = soon(&slots, &other).await.expect("its first slot");
-        soon(&slots, &other).await.expect_err("its second slot has to wait");
+        let first =
+            soon(&slots, &other).await.expect("another framework should get its first slot");
+        soon(&slots, &other).await.expect_err("the framework's second launch should wait");
         drop(first);
         soon(&slots, &other).await.expect("the slot was given back");
         held.pop();
-        soon(&slots, &slow).await.expect("a launch that was given up does not keep its slot");
+        soon(&slots, &slow).await.expect("a cancelled launch should release its slot");
         drop(held);
         assert!(slots.state().queue.frameworks.is_empty() && slots.state().waiting.is_empty());
     }

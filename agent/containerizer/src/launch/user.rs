@@ -140,9 +140,10 @@ mod tests {
 
     #[test]
     fn refuses_the_user_of_the_master() {
-        let nobody = User::find("nobody").expect("nobody exists").uid;
+        let nobody = User::find("nobody").expect("user 'nobody' should exist").uid;
         assert!(User::of_task("nobody", Some(0)).is_ok());
-        let refused = User::of_task("nobody", Some(nobody)).expect_err("runs the master");
+        let refused =
+            User::of_task("nobody", Some(nobody)).expect_err("the master's user should be refused");
         assert!(refused.to_string().contains("'nobody' runs the master"), "{refused}");
         assert!(User::of_task("root", Some(0)).is_ok());
     }
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };
-        let refused = toor.for_task(None).expect_err("it is root");
+        let refused = toor.for_task(None).expect_err("an alias of root should be refused");
         assert!(refused.to_string().contains("use the name root"), "{refused}");
     }
 
@@ -161,7 +162,7 @@ mod tests {
         let root = User::find("root").expect("root exists");
         assert_eq!((root.uid, root.gid), (0, 0));
         assert!(root.groups.contains(&0));
-        let nobody = User::find("nobody").expect("nobody exists");
+        let nobody = User::find("nobody").expect("user 'nobody' should exist");
         assert!(nobody.uid > 0 && nobody.groups.contains(&nobody.gid));
         let unknown = User::find("no-such-user-here").expect_err("unknown").to_string();
         assert!(unknown.starts_with("user 'no-such-user-here' does not exist on this agent"));

@@ -206,7 +206,10 @@ mod tests {
         assert_eq!(names("").len(), 9);
         let kind = |path: &str, name: &str| {
             let entries = list_beneath(&directory, path).expect("lists");
-            let entry = entries.into_iter().find(|entry| entry.name == name).expect("is there");
+            let entry = entries
+                .into_iter()
+                .find(|entry| entry.name == name)
+                .expect("the entry should exist");
             SFlag::from_bits_truncate(entry.facts.st_mode & SFlag::S_IFMT.bits())
         };
         assert_eq!(kind("", "inside"), SFlag::S_IFREG);

@@ -481,7 +481,7 @@ mod tests {
         let of = of("a", "e", "c");
         let path = fixture.create(&of);
         let removing = fixture.work.path().join(REMOVING);
-        fs::remove_dir(&removing).expect("it was made at the start");
+        fs::remove_dir(&removing).expect("the directory should exist from the start");
         fs::write(&removing, "in the way").expect("writes");
         fixture.restart(AT_ONCE);
         fixture.collector.begin(&of.container, Some(of.clone()));
@@ -617,13 +617,13 @@ mod tests {
             tokio::task::spawn_blocking(move || {
                 for run in 0..200 {
                     let of = of("a", "e", &format!("c{maker}-{run}"));
-                    sandboxes.create(&of, None).expect("creates, whatever is removed meanwhile");
+                    sandboxes.create(&of, None).expect("creation should succeed during removals");
                     sandboxes.ended(&of.container);
                 }
             })
         });
         for maker in makers.collect::<Vec<_>>() {
-            maker.await.expect("makes");
+            maker.await.expect("the task should not panic");
         }
         let waited = tokio::time::timeout(Duration::from_secs(60), async {
             while sandboxes.removals().succeeded < 800 {

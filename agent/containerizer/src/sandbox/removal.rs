@@ -256,7 +256,10 @@ mod tests {
         }
         fixture.remove().expect("removes");
         assert!(!fixture.path("tree").exists());
-        assert_eq!(fs::read(fixture.path("outside")).expect("stays"), b"precious");
+        assert_eq!(
+            fs::read(fixture.path("outside")).expect("the file should be kept"),
+            b"precious"
+        );
     }
 
     #[test]
@@ -308,10 +311,13 @@ mod tests {
         umount(&at).expect("unmounts");
         let refused = refused.expect_err("a mount").to_string();
         assert!(refused.contains("tree/a/mounted is a mount point"), "{refused}");
-        assert_eq!(data.expect("stays"), b"precious");
+        assert_eq!(data.expect("the file should be kept"), b"precious");
         assert!(!fixture.path("tree/a/file").exists());
-        fixture.remove().expect("removes the rest");
-        assert_eq!(fs::read(fixture.path("elsewhere/data")).expect("stays"), b"precious");
+        fixture.remove().expect("the remaining files should be removed");
+        assert_eq!(
+            fs::read(fixture.path("elsewhere/data")).expect("the file should be kept"),
+            b"precious"
+        );
     }
 
     #[test]

@@ -125,13 +125,17 @@ mod tests {
         runs.add(at(10, 1010), "old", 400_000_000_000);
         runs.add(at(10, 1010), "future", 9_999_000_000_000);
         let allowed = Duration::from_secs(100);
-        assert_eq!(runs.poll_timeout(allowed), Some(0), "long due");
+        assert_eq!(runs.poll_timeout(allowed), Some(0), "the oldest run should be overdue");
         assert_eq!(runs.take_older(at(10, 1010), allowed), Some("old"));
         assert_eq!(runs.take_older(at(104, 0), allowed), None, "the wall clock does not matter");
         assert_eq!(runs.poll_timeout(allowed), Some(105_000_000_000));
         assert_eq!(runs.take_older(at(105, 0), allowed), Some("new"));
         assert_eq!(runs.take_older(at(105, 0), allowed), None);
-        assert_eq!(runs.take_older(at(110, 0), allowed), Some("future"), "counted from its adding");
+        assert_eq!(
+            runs.take_older(at(110, 0), allowed),
+            Some("future"),
+            "the age should count from the time the run was added"
+        );
         assert!(runs.is_empty() && runs.poll_timeout(allowed).is_none());
     }
 

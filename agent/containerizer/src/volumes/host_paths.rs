@@ -210,7 +210,7 @@ mod tests {
         resolve(":idmap", "data/link", HOST_ID_OF_ROOT)
             .expect("root of an image has root's access");
         resolve(":idmap", "data/link", HOST_ID_OF_ROOT + 1)
-            .expect_err("other users of an image do not");
+            .expect_err("other users of the image should be refused");
     }
 
     /// Regression test: `canonicalize` looks up the whole prefix again for each component, which took seconds for links

@@ -308,7 +308,7 @@ mod tests {
              lost then)"
         );
         let refused = check(ReconfigurationPolicy::Additive, &more, &info("mem:1", ""));
-        let refused = refused.expect_err("went").to_string();
+        let refused = refused.expect_err("the change should be refused").to_string();
         assert!(refused.contains("from 'cpus:8' to 'none'"), "{refused}");
     }
 }

@@ -177,7 +177,7 @@ fn kill_ends_everything_in_the_pid_namespace() {
     assert_eq!(line(&mut output), "");
     match fixture.client().kill("stubborn") {
         Err(ClientError::Refused { code: RefusalCode::Ended, .. }) => {}
-        other => panic!("it has ended: {other:?}"),
+        other => panic!("should be refused as ended: {other:?}"),
     }
 }
 

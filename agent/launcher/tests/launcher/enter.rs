@@ -33,7 +33,7 @@ impl EnteredCommand {
         pid: i32,
         change: impl FnOnce(&mut EnterSpec<'_>),
     ) -> Result<EnteredCommand, ClientError> {
-        let pidfd = PidFd::open(pid).expect("it runs");
+        let pidfd = PidFd::open(pid).expect("the process should be running");
         EnteredCommand::within(fixture, pidfd.as_fd(), &[], change)
     }
 
@@ -229,13 +229,13 @@ fn reports_command_that_cannot_run() {
         other => panic!("{other:?}"),
     }
     // A process that has exited cannot be entered.
-    let pidfd = PidFd::open(pid).expect("it runs");
+    let pidfd = PidFd::open(pid).expect("the process should be running");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
     let late = EnteredCommand::within(&fixture, pidfd.as_fd(), &[], |enter| {
         enter.arguments.push("true".into());
     });
-    match late.expect("asked").next() {
+    match late.expect("the request should be sent").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Enter),
         other => panic!("{other:?}"),
     }
@@ -281,7 +281,7 @@ fn closing_socket_kills_all_descendants() {
     }
     beside.socket = None;
     wait_for_no_extra_processes(pid);
-    kill(Pid::from_raw(pid), None).expect("the container goes on");
+    kill(Pid::from_raw(pid), None).expect("the container should still be running");
     assert!(fixture.state("c").is_some());
 }
 
@@ -291,7 +291,7 @@ fn exit_kills_remaining_descendants() {
     let pid = container(&fixture);
     let beside = EnteredCommand::run(&fixture, pid, STRAY);
     assert_eq!(beside.expect_ended(), 0);
-    assert_eq!(beside.next(), None, "the keeper ends when all have");
+    assert_eq!(beside.next(), None, "the keeper should exit after the last process");
     wait_for_no_extra_processes(pid);
 }
 
@@ -351,7 +351,8 @@ fn survives_launcher_upgrade() {
 fn the_socket_does_not_block() {
     let (own, _report) = check_socket().expect("socket");
     let mut packet = [0; CheckReport::SIZE];
-    let error = recv(own.as_raw_fd(), &mut packet, MsgFlags::empty()).expect_err("nothing there");
+    let error = recv(own.as_raw_fd(), &mut packet, MsgFlags::empty())
+        .expect_err("no report should be queued");
     assert_eq!(std::io::Error::from(error).kind(), ErrorKind::WouldBlock);
 }
 
@@ -373,7 +374,7 @@ fn control_groups_are_joined() {
     let pipe = fixture.path("pipe");
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");
-    let pidfd = PidFd::open(pid).expect("it runs");
+    let pidfd = PidFd::open(pid).expect("the process should be running");
     let beside = EnteredCommand::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
         enter.arguments.push("read line < pipe".into());
     });

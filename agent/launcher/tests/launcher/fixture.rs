@@ -60,7 +60,7 @@ impl Fixture {
             open_files,
         };
         let (client, events, spawned) = connect(&launcher);
-        assert!(spawned, "nobody listened before");
+        assert!(spawned, "a new launcher should be spawned");
         Fixture { directory, launcher, client: Some(client), events }
     }
 
@@ -249,7 +249,9 @@ pub fn line(output: &mut BufReader<File>) -> String {
 /// Waits until a process that is not a child of the test is gone.
 pub fn wait_gone(pid: i32) {
     match PidFd::open(pid) {
-        Ok(pidfd) => assert!(pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"), "process {pid} stays"),
+        Ok(pidfd) => {
+            assert!(pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"), "process {pid} should exit")
+        }
         Err(error) => assert_eq!(error.raw_os_error(), Some(nix::libc::ESRCH), "{error}"),
     }
 }

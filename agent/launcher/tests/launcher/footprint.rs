@@ -30,12 +30,14 @@ fn many_launches_leave_nothing_behind() {
     let (mut started, mut exited) = (BTreeSet::new(), BTreeSet::new());
     while exited.len() < MANY {
         match fixture.next_event() {
-            Event::Started { container, .. } => assert!(started.insert(container), "once each"),
+            Event::Started { container, .. } => {
+                assert!(started.insert(container), "duplicate event")
+            }
             Event::Exited { container, status, recorded: true } => {
                 let number: i32 = container[1..].parse().expect("number");
                 assert_eq!(status, (number % 100) << 8);
-                assert!(started.contains(&container), "started comes first");
-                assert!(exited.insert(container), "once each");
+                assert!(started.contains(&container), "Started should precede Exited");
+                assert!(exited.insert(container), "duplicate event");
             }
             other => panic!("unexpected: {other:?}"),
         }

@@ -77,13 +77,14 @@ fn limit_files(pid: i32, files: i32) {
 fn await_rest(pid: i32) {
     let end = Instant::now() + WAIT_TIMEOUT;
     let state = || {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
+        let stat =
+            fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process should exist");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
     // Require 20 consecutive samples in the sleeping state, because a busy process can sleep briefly too.
     let mut rests = 0;
     while rests < 20 {
-        assert!(Instant::now() < end, "process {pid} does not come to rest");
+        assert!(Instant::now() < end, "process {pid} should become idle");
         rests = if state() == Some('S') { rests + 1 } else { 0 };
         std::thread::yield_now();
     }
@@ -205,7 +206,7 @@ fn a_client_that_reads_nothing_is_dropped() {
     let peer = raw_connection(&fixture.launcher.socket);
     let question = packet(&field(4, &field(1, &[b'x'; 900])));
     let lost = (0..100_000).find_map(|_| send_packet(peer.as_fd(), &question, &[], true).err());
-    let lost = lost.expect("it is dropped").kind();
+    let lost = lost.expect("the peer should be disconnected").kind();
     assert!(matches!(lost, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{lost}");
     assert_eq!(log_lines(&fixture, "reads too slowly"), 1);
     check_unharmed(&fixture, launcher, &before);
@@ -217,9 +218,13 @@ fn evicts_connections_without_requests() {
     let socket = &fixture.launcher.socket;
     let silent: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
     let other = LauncherClient::connect(socket, |_| {}).expect("connect");
-    assert_eq!(other.list().expect("it is served").len(), 1);
-    assert_eq!(answer(&silent[0]), None, "the oldest had to go");
-    assert_eq!(fixture.state("c"), Some(ContainerState::Running), "the agent did not");
+    assert_eq!(other.list().expect("the new client should be served").len(), 1);
+    assert_eq!(answer(&silent[0]), None, "the oldest connection should be closed");
+    assert_eq!(
+        fixture.state("c"),
+        Some(ContainerState::Running),
+        "the agent should stay connected"
+    );
     assert!(descriptors(launcher).len() <= before.len() + 16);
     drop((silent, other));
 
@@ -264,11 +269,11 @@ for _ in range(300):
         (output.status.success(), String::from_utf8_lossy(&output.stderr).trim().to_owned())
     };
     mode(fixture.directory.path(), 0o755);
-    assert_eq!(knock(), (false, "kept out".to_owned()), "the directory is the launcher's");
+    assert_eq!(knock(), (false, "kept out".to_owned()), "the directory's mode should deny access");
     mode(socket.parent().expect("directory"), 0o755);
-    assert_eq!(knock(), (false, "kept out".to_owned()), "and so is the socket");
+    assert_eq!(knock(), (false, "kept out".to_owned()), "the socket's mode should deny access");
     mode(socket, 0o666);
-    assert_eq!(knock(), (true, String::new()), "it is not served either way");
+    assert_eq!(knock(), (true, String::new()), "another user should not be served");
     assert_eq!(log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);
     check_unharmed(&fixture, launcher, &before);
 }
@@ -278,7 +283,8 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
     // Lower the launcher's open file limit so that it can open exactly three more descriptors.
-    let last = (0..).filter(|number| !before.contains(number)).nth(2).expect("some are free");
+    let last =
+        (0..).filter(|number| !before.contains(number)).nth(2).expect("a free descriptor number");
     limit_files(launcher, last + 1);
     let mut busy: Vec<OwnedFd> = (0..3).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
@@ -293,10 +299,10 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     assert_eq!(log_lines(&fixture, "cannot accept a connection, will retry"), 1);
     // Send a request with a descriptor, which the launcher cannot receive at its open file limit. The launcher closes
     // that connection, and can then accept the waiting connection.
-    let unlucky = busy.pop().expect("one");
+    let unlucky = busy.pop().expect("a connection");
     send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
     assert_eq!(answer(&unlucky), None);
-    answer(&waiting).expect("it is served now");
+    answer(&waiting).expect("the waiting client should be served");
     limit_files(launcher, last + 20);
     drop((busy, waiting));
     fixture.shell("d", "exit 3").launch();
@@ -321,14 +327,14 @@ fn refuses_launch_beyond_open_file_limit() {
             Err(error) => break error,
         };
         number += 1;
-        assert!(number < 100, "it has room for all");
+        assert!(number < 100, "the launcher should run out of descriptors");
     };
     assert!(number >= 4, "{number}");
     match refused {
         ClientError::Refused { code: RefusalCode::Full, message, .. } => {
             assert!(message.contains("limit of 100 open files"), "{message}");
         }
-        other => panic!("should be refused in words: {other:?}"),
+        other => panic!("should be refused as full: {other:?}"),
     }
     fixture.client().kill("c0").expect("kill");
     fixture.next_event();

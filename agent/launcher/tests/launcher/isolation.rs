@@ -234,7 +234,7 @@ fn confines_root() {
         rest, "0\nhere\nrefused\nCapEff: 0000000000000002\nrefused\nrefused\nrefused\n",
         "{said}"
     );
-    assert!(place("all/own/run/here").exists(), "the sandbox is the one outside");
+    assert!(place("all/own/run/here").exists(), "the file should appear in the host's sandbox");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }

@@ -24,8 +24,11 @@ fn reconnected_agent_sees_missed_changes() {
     let watch = PidFd::open(quick).expect("pidfd");
     fixture.client = None;
     watch.signal(SIGTERM).expect("signal");
-    assert!(watch.wait(Some(WAIT_TIMEOUT)).expect("poll"), "it ends without an agent");
-    assert!(!fixture.reconnect(), "the launcher is the same");
+    assert!(
+        watch.wait(Some(WAIT_TIMEOUT)).expect("poll"),
+        "the launcher should exit without an agent"
+    );
+    assert!(!fixture.reconnect(), "the launcher should not be replaced");
     let list = fixture.client().list().expect("list");
     let states: Vec<_> = list.iter().map(|c| (c.id.as_str(), c.pid, c.state)).collect();
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
@@ -54,7 +57,7 @@ fn broadcasts_events_but_not_replies() {
     assert_eq!(then, Event::Exited { container: "c".into(), status: 4 << 8, recorded: true });
     drop(second);
     assert_eq!(events.recv_timeout(WAIT_TIMEOUT).expect("event"), Event::Disconnected);
-    events.recv_timeout(WAIT_TIMEOUT).expect_err("that was the last");
+    events.recv_timeout(WAIT_TIMEOUT).expect_err("no event should follow the disconnect");
 }
 
 /// With the launcher dead, `mezzo-init` gets SIGPIPE when it reports the command's start on the status pipe. It must
@@ -106,10 +109,11 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
     assert_eq!(fixture.next_event(), Event::Disconnected);
     match fixture.client().list() {
         Err(ClientError::Disconnected) => {}
-        other => panic!("nobody is there: {other:?}"),
+        other => panic!("expected a disconnect: {other:?}"),
     }
     wait_gone(launcher);
-    let init = PidFd::open_started(pid, ticks).expect("open").expect("the container lives");
+    let init =
+        PidFd::open_started(pid, ticks).expect("open").expect("the container should be running");
 
     assert!(fixture.reconnect(), "a new launcher is needed");
     assert_ne!(fixture.launcher_pid(), launcher);
@@ -170,13 +174,17 @@ fn sigterm_stops_only_launcher_without_containers() {
     fixture.expect_started("c");
     let launcher = PidFd::open(fixture.launcher_pid()).expect("launcher");
     launcher.signal(SIGTERM).expect("signal");
-    assert_eq!(fixture.state("c"), Some(ContainerState::Running), "it stays");
+    assert_eq!(
+        fixture.state("c"),
+        Some(ContainerState::Running),
+        "the launcher should keep running"
+    );
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
     launcher.signal(SIGTERM).expect("signal");
     assert!(launcher.wait(Some(WAIT_TIMEOUT)).expect("poll"));
     assert_eq!(fixture.next_event(), Event::Disconnected);
-    assert!(!fixture.launcher.socket.exists(), "the socket is gone with it");
+    assert!(!fixture.launcher.socket.exists(), "the socket should be removed on exit");
 }
 
 #[test]

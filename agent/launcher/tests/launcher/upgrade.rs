@@ -109,7 +109,7 @@ fn upgrade_preserves_state() {
     let open = descriptors(pid).len();
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits");
 
-    assert_eq!(upgrade(&fixture, &own).expect("same"), Upgrade::Current);
+    assert_eq!(upgrade(&fixture, &own).expect("the upgrade should succeed"), Upgrade::Current);
     expect_image(pid, &own);
     for program in [&next, &own, &next] {
         assert_eq!(upgrade(&fixture, program).expect("upgrade"), Upgrade::Done);
@@ -118,7 +118,7 @@ fn upgrade_preserves_state() {
         assert_eq!(descriptors(pid).len(), open, "no descriptor is left");
         assert_eq!(children(pid).len(), 2);
     }
-    assert_eq!(start_time(pid).expect("start time"), ticks, "it is the same process");
+    assert_eq!(start_time(pid).expect("start time"), ticks, "the upgrade should keep the process");
     assert_eq!(fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits"), limits);
 
     // The pending launch completes and is reported on the original connection.
@@ -134,7 +134,7 @@ fn upgrade_preserves_state() {
     let (_, mut output) = fixture.shell("new", "ulimit -Sn; ls /proc/self/fd | wc -l").launch();
     let (soft, _) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
-    assert_eq!(line(&mut output), soft.to_string(), "containers have the limits of before");
+    assert_eq!(line(&mut output), soft.to_string(), "containers should keep the original limits");
     assert_eq!(line(&mut output), "4", "three streams and the directory");
     fixture.expect_started("new");
     assert_eq!(fixture.expect_exited("new"), 0);
@@ -215,7 +215,7 @@ fn incompatible_binary_rolls_back() {
     let open = descriptors(pid);
     match upgrade(&fixture, &incompatible) {
         Err(UpgradeError::Format { format: 1, .. }) => {}
-        other => panic!("it says which formats it takes: {other:?}"),
+        other => panic!("expected a format error: {other:?}"),
     }
     // Send the upgrade request directly, without the agent's format check. The new binary must roll back to the old
     // binary.
@@ -228,7 +228,7 @@ fn incompatible_binary_rolls_back() {
                     "{message}"
                 );
             }
-            other => panic!("it cannot: {other:?}"),
+            other => panic!("the upgrade should fail: {other:?}"),
         }
         expect_image(pid, &fixture.launcher.program);
         assert_eq!(descriptors(pid).len(), open.len(), "no descriptor is left");
@@ -252,7 +252,7 @@ fn unexecutable_binary_changes_nothing() {
     for other in ["/bin/true", "/bin/false"] {
         match upgrade(&fixture, Path::new(other)) {
             Err(UpgradeError::Unfit { .. }) => {}
-            outcome => panic!("{other} is no launcher: {outcome:?}"),
+            outcome => panic!("{other} should be refused as unfit: {outcome:?}"),
         }
     }
     let program = File::open(&text).expect("open");
@@ -260,12 +260,12 @@ fn unexecutable_binary_changes_nothing() {
         Err(ClientError::Refused { code: RefusalCode::Failed, errno: ENOEXEC, message }) => {
             assert!(message.contains("execute the new launcher"), "{message}");
         }
-        other => panic!("text is no program: {other:?}"),
+        other => panic!("a text file should be refused: {other:?}"),
     }
     expect_image(pid, &fixture.launcher.program);
     assert_eq!(descriptors(pid), open);
     let (_, mut output) = fixture.shell("after", "ls /proc/self/fd | wc -l").launch();
-    assert_eq!(line(&mut output), "4", "what was to survive the exec reaches no container");
+    assert_eq!(line(&mut output), "4", "descriptors kept for the upgrade should not leak");
     fixture.expect_started("after");
     assert_eq!(fixture.expect_exited("after"), 0);
     assert_eq!(fixture.state("live"), Some(ContainerState::Running));

@@ -63,7 +63,7 @@ fn default_containers_inherit_restrictions_from_zygote() {
     check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
     check(&fixture, "b", CAPABILITIES);
-    assert_eq!(zygote(&fixture), first, "one makes all");
+    assert_eq!(zygote(&fixture), first, "the zygote should be reused");
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
     // other capabilities ("c", which replaces the zygote), or without a seccomp filter ("d").
     check(&fixture, "c", 1);
@@ -94,7 +94,7 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     let fixture = Fixture::dying_at("launcher.zygote.made", scripts.path());
     let (reader, writer) = std::io::pipe().expect("pipe");
     let launched = usual(&fixture, "a", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
-    let error = launched.expect_err("the zygote dies");
+    let error = launched.expect_err("the launch should fail when the zygote dies");
     assert!(error.is_uncertain(), "{error}");
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "made\n");
@@ -114,7 +114,7 @@ fn a_zygote_that_hangs_is_killed() {
     kill(Pid::from_raw(first), Signal::SIGSTOP).expect("stop");
     let (reader, writer) = std::io::pipe().expect("pipe");
     let launched = usual(&fixture, "b", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
-    assert!(launched.expect_err("the zygote hangs").is_uncertain());
+    assert!(launched.expect_err("the launch should time out").is_uncertain());
     wait_gone(first);
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "");

@@ -63,7 +63,7 @@ pub(super) fn usual() -> Vec<u8> {
 fn check_usual(place: &Fixture) {
     assert_eq!(place.read("dir/run"), "run");
     assert_eq!(place.mode("dir/run"), 0o755, "setuid is not kept");
-    assert_eq!(place.mode("dir"), 0o700, "its owner can write to it");
+    assert_eq!(place.mode("dir"), 0o700, "the directory should be writable by its owner");
     assert_eq!(place.read("made/on/the/way"), "way");
     assert_eq!(place.read("dir/through"), "through a link inside");
     assert_eq!(fs::read_link(place.sandbox().join("away")).unwrap(), Path::new("/etc/passwd"));
@@ -110,7 +110,11 @@ fn unpacks_tar_archives_however_compressed() {
         let source = place.source(name, &bytes);
         assert_eq!(place.fetch(uri(&source)).unwrap(), [PathBuf::from(name)], "{name}");
         check_usual(&place);
-        assert_eq!(fs::read(place.sandbox().join(name)).unwrap(), bytes, "the archive stays");
+        assert_eq!(
+            fs::read(place.sandbox().join(name)).unwrap(),
+            bytes,
+            "the archive should be kept"
+        );
         // Unpack again over the existing files.
         place.fetch(uri(&source)).unwrap();
         check_usual(&place);

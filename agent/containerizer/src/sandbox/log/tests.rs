@@ -45,7 +45,7 @@ impl Fixture {
         let mut all = Vec::new();
         loop {
             let (at, data) = log.read(position, 5000).expect("reads");
-            assert_eq!(at, position, "no gap among what is kept");
+            assert_eq!(at, position, "the retained output should have no gap");
             if data.is_empty() {
                 return all;
             }
@@ -58,7 +58,7 @@ impl Fixture {
 /// Returns a fixture on disk and a fixture on tmpfs, to cover both collapsing a range and punching a hole.
 fn fixtures() -> [Fixture; 2] {
     let (disk, memory) = (Fixture::new(&std::env::temp_dir()), Fixture::new(Path::new("/dev/shm")));
-    assert!(!memory.method.collapse, "memory can only punch");
+    assert!(!memory.method.collapse, "tmpfs should not support collapsing a range");
     [disk, memory]
 }
 
@@ -80,7 +80,7 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         assert!(rotated > 5, "{rotated}");
         assert!(!log.is_over(LIMITS));
         let kept = fixture.read();
-        assert!(all.ends_with(&kept), "the newest bytes, each once");
+        assert!(all.ends_with(&kept), "the log should hold the newest bytes without duplicates");
         // At least three full rotated files are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
         let span = log.span().expect("span");
@@ -180,7 +180,7 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
             log.recover(method).expect("recovers");
             assert!(!fixture.path(".stdout.rotating").exists(), "{step}");
             assert!(fixture.read() == all[..written], "{step}");
-            log.recover(method).expect("recovers twice");
+            log.recover(method).expect("a second recovery should succeed");
             assert!(fixture.read() == all[..written], "{step}, again");
         }
         log.rotate(LogLimits { pieces: PIECES_MAX, ..LIMITS }, method).expect("rotates");
@@ -208,7 +208,8 @@ fn does_not_follow_links_planted_by_task() {
     std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
     let inode = Some(log.inode);
-    Log::open(fixture.directory(), "stdout", inode, LogLocks::default()).expect_err("another");
+    Log::open(fixture.directory(), "stdout", inode, LogLocks::default())
+        .expect_err("a different inode should fail");
 }
 
 /// Regression test: opening a named pipe that the task kept locked blocked the agent forever.
@@ -218,7 +219,7 @@ fn does_not_open_a_pipe_that_replaces_the_output_file() {
     let fixture = Fixture::new(&std::env::temp_dir());
     let path = fixture.path("stdout");
     std::fs::remove_file(&path).expect("removes");
-    nix::unistd::mkfifo(&path, Mode::S_IRWXU).expect("makes a pipe");
+    nix::unistd::mkfifo(&path, Mode::S_IRWXU).expect("the FIFO should be created");
     let reader = open(&path, OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).expect("opens");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a pipe");
     // Check that `Log::open` never opened the pipe. If it had opened the pipe for writing and closed it, the reader
@@ -233,7 +234,7 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
     for fixture in fixtures() {
         let (log, mut file) = (fixture.log(), fixture.append());
         file.write_all(b"begin").expect("writes");
-        file.set_len(2 << 40).expect("makes a hole");
+        file.set_len(2 << 40).expect("the file should be extended");
         file.write_all(b"end").expect("writes");
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 1);
         assert!(!log.is_over(LIMITS));
@@ -265,7 +266,7 @@ fn renames_directories_that_have_the_names_of_pieces() {
         assert!(fixture.read() == all);
         let left = std::fs::read_dir(fixture.directory.path()).expect("lists");
         let left = left.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());
-        assert_eq!(left.count(), names.len() + 1, "what the task made is not deleted");
+        assert_eq!(left.count(), names.len() + 1, "the task's directories should be kept");
     }
 }
 
