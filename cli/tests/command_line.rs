@@ -119,7 +119,7 @@ fn can_i_checks_local_acl_file() {
     let no = "no: rule 2 of run_tasks matches\n".to_owned();
     assert_eq!(ask(&["ann", "run_tasks", "root"]), (Some(1), no));
     assert_eq!(ask(&["ann", "fly"]), (Some(2), String::new()), "no such action");
-    std::fs::remove_file(file).expect("there");
+    std::fs::remove_file(file).expect("the file should exist");
 }
 
 #[test]

@@ -412,11 +412,11 @@ mod tests {
         let (told, hears) = oneshot::channel();
         let mut daemon = Daemon::start(|ready, stop| async move {
             ready("127.0.0.1:7".parse().expect("address"));
-            told.send(stop.await).expect("somebody listens");
+            told.send(stop.await).expect("the receiver should exist");
             Ok(())
         });
         assert_eq!(daemon.ready().await.expect("ready").port(), 7);
         daemon.stop("leave").await.expect("no failure");
-        assert_eq!(hears.await.expect("told"), Ok("leave"));
+        assert_eq!(hears.await.expect("the result should be sent"), Ok("leave"));
     }
 }

@@ -136,7 +136,7 @@ mod tests {
         };
         let now = StatisticsResponse { tasks: vec![task], features_off: vec![off] };
         let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
-        let report = Report::new(&now, None, &place).expect("of a task");
+        let report = Report::new(&now, None, &place).expect("the report should be built");
         let json = serde_json::to_value(&report).expect("json");
         assert_eq!(json["recent_denials"][0]["port"], 53);
         assert_eq!(json["features_off"][0]["name"], "block");

@@ -24,13 +24,13 @@ fn start(cluster: &FakeCluster, arguments: &[&str]) -> Child {
 
 /// Exit code, stdout and stderr.
 async fn finish(child: Child) -> (Option<i32>, String, String) {
-    let output = child.wait_with_output().await.expect("it ends");
+    let output = child.wait_with_output().await.expect("the process should exit");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
     (output.status.code(), text(output.stdout), text(output.stderr))
 }
 
 fn interrupt(child: &Child) {
-    let pid = i32::try_from(child.id().expect("it runs")).expect("a pid");
+    let pid = i32::try_from(child.id().expect("the process should be running")).expect("a pid");
     let pid = nix::unistd::Pid::from_raw(pid);
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT)
         .expect("the process should accept the signal");
