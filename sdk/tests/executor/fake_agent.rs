@@ -193,7 +193,8 @@ impl Session {
                 let _ = answers.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let waiting = unanswered.lock().unwrap().remove(&seq).expect("such a call");
+                let waiting =
+                    unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
                 let _ = waiting.send((u16::try_from(code).expect("a code"), message));
             }
         }

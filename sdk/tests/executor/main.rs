@@ -63,7 +63,7 @@ async fn update(
         session.answer(seq, 202, "").await;
         status
     });
-    taken.expect("taken");
+    taken.expect("the call should be accepted");
     seen
 }
 
@@ -116,7 +116,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
                 drop(session);
                 status
             });
-        kept.expect("kept");
+        kept.expect("the update should be queued");
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
 
         let (mut session, seq, subscribe) = agent.accept().await;
@@ -126,7 +126,10 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         assert_eq!(Vec::from_iter(told), [&second, &third]);
         // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it once the executor is
         // subscribed.
-        calls.update(status("b", TaskState::TaskFinished)).await.expect("kept");
+        calls
+            .update(status("b", TaskState::TaskFinished))
+            .await
+            .expect("the update should be queued");
         session.subscribed(seq).await;
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Subscribed { .. })));
         let (_, fourth) = session.next_update().await;
@@ -162,14 +165,14 @@ async fn shuts_down_on_disconnect_without_checkpointing() {
         let (calls, mut events, session) = subscribe(&mut agent, environment, transport).await;
         drop(session);
         assert_eq!(events.next().await, Ok(ExecutorEvent::Shutdown));
-        let ended = events.next().await.expect_err("over");
+        let ended = events.next().await.expect_err("the session should have ended");
         assert_eq!(
             ended.to_string(),
             "the executor must shut down: the agent closed the stream, and the framework has \
              checkpointing disabled"
         );
         assert_eq!(events.next().await, Err(ended), "later calls return the same error");
-        let error = calls.message(Vec::new()).await.expect_err("over");
+        let error = calls.message(Vec::new()).await.expect_err("the session should have ended");
         assert_eq!(error, CallError::Ended { call: "MESSAGE" });
     }
 }
@@ -227,7 +230,7 @@ async fn forwards_kills_messages_and_errors() {
             assert_eq!(call.message.expect("body").data.as_ref(), b"up");
             session.answer(seq, 202, "").await;
         });
-        sent.expect("taken");
+        sent.expect("the call should be accepted");
         let error = Some(event::Error { message: "broken".to_owned() });
         session.event(event::Type::Error, WireEvent { error, ..Default::default() }).await;
         let message = "broken".to_owned();

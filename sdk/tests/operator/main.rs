@@ -121,7 +121,11 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let all = BTreeSet::from_iter(all.filter(|number| *number != 18));
     assert_eq!(seen, all);
     let of = |kind: master::call::Type| {
-        calls.iter().find(|call| call.r#type() == kind).expect("it was made").clone()
+        calls
+            .iter()
+            .find(|call| call.r#type() == kind)
+            .expect("the call should have been sent")
+            .clone()
     };
     let read = of(master::call::Type::ReadFile).read_file.expect("body");
     assert_eq!((read.offset, read.length), (7, Some(9)));
@@ -253,12 +257,15 @@ async fn subscribe_yields_events_until_stream_ends() {
 async fn reports_refusals_and_incomplete_responses() {
     let (address, _) = start(Vec::new()).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
-    let error = master.health().await.expect_err("nothing in it");
+    let error = master.health().await.expect_err("an empty response should fail");
     let expected = format!(
         "the master at {address} answered GET_HEALTH, but the response lacks the field get_health"
     );
     assert_eq!(error.to_string(), expected);
-    let error = master.kill_task(v1::TaskId::default(), None, None).await.expect_err("not Mesos'");
+    let error = master
+        .kill_task(v1::TaskId::default(), None, None)
+        .await
+        .expect_err("a non-Mesos call should fail");
     assert_eq!(
         error.to_string(),
         "KillTask is not available over HTTP; connect with Transport::Grpc"

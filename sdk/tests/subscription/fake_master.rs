@@ -222,7 +222,9 @@ impl Session {
                 Some(posted) = calls.recv() => Some((posted.sequence, posted.call)),
                 () = records.closed() => None,
             },
-            (Calls::Http(_), Events::Grpc(_)) => unreachable!("they are made together"),
+            (Calls::Http(_), Events::Grpc(_)) => {
+                unreachable!("calls and events always use the same transport")
+            }
         }
     }
 
@@ -244,7 +246,8 @@ impl Session {
                 let _ = answers.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let waiting = unanswered.lock().unwrap().remove(&seq).expect("such a call");
+                let waiting =
+                    unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
                 let _ = waiting.send((u16::try_from(code).expect("a code"), message));
             }
         }

@@ -84,7 +84,8 @@ async fn unreachable_error_names_every_address() {
         let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("bind"));
         let [a, b] = listeners.map(|listener| listener.local_addr().expect("address").to_string());
         let addresses = format!("{a},{b}");
-        let error = scheduler(&addresses, transport).start().await.expect_err("nobody there");
+        let error =
+            scheduler(&addresses, transport).start().await.expect_err("no master is reachable");
         let expected =
             [format!("no master answers at {a}, {b}"), format!("no master answers at {b}, {a}")];
         assert!(expected.contains(&error.to_string()), "{error}");
@@ -147,7 +148,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
         // the next call that the master receives.
         let (suppressed, _) =
             tokio::join!(calls.suppress(Vec::new()), session.expect(call::Type::Suppress));
-        suppressed.expect("taken");
+        suppressed.expect("the call should be accepted");
 
         assert!(update(events.next().await).uuid.is_none());
         let acknowledged = session.expect(call::Type::Acknowledge).await;
@@ -162,14 +163,14 @@ async fn acknowledges_update_when_next_event_is_requested() {
         assert_eq!(update(events.next().await).state(), TaskState::TaskFinished);
         let (settled, acknowledged) =
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
-        settled.expect("taken");
+        settled.expect("the call should be accepted");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [2; 16]);
         // No acknowledgement is pending any more, so a second `settle` must send nothing. To prove that, send REVIVE
         // and check that it is the next call that the master receives.
         events.settle().await.expect("nothing to do");
         let (revived, _) =
             tokio::join!(calls.revive(Vec::new()), session.expect(call::Type::Revive));
-        revived.expect("taken");
+        revived.expect("the call should be accepted");
     }
 }
 
@@ -185,7 +186,7 @@ async fn manual_acknowledgement_is_left_to_the_application() {
         update(events.next().await);
         let (taken, acknowledged) =
             tokio::join!(calls.acknowledge(&first), session.expect(call::Type::Acknowledge));
-        taken.expect("taken");
+        taken.expect("the call should be accepted");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [1; 16]);
 
         let without_uuid = v1::TaskStatus { uuid: None, ..first };
@@ -254,7 +255,7 @@ async fn resubscribes_with_same_framework_id() {
             calls.reconcile([(task("a"), None)]),
             session.expect(call::Type::Reconcile)
         );
-        reconciled.expect("taken");
+        reconciled.expect("the call should be accepted");
         assert_eq!(call.reconcile.expect("body").tasks[0].task_id.value, "a");
     }
 }
@@ -280,7 +281,7 @@ async fn retries_unavailable_master_until_refused() {
         let mut session = master.accept().await;
         let (seq, _) = session.next_call().await;
         session.answer(seq, 403, "the framework has been removed").await;
-        let ended = events.next().await.expect_err("over");
+        let ended = events.next().await.expect_err("the session should have ended");
         assert_eq!(
             ended.to_string(),
             "the master refused to renew the subscription with status 403: the framework has been removed"
@@ -315,7 +316,7 @@ async fn teardown_ends_the_events() {
         let new = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
         let (torn_down, _) = tokio::join!(calls.teardown(), session.expect(call::Type::Teardown));
-        torn_down.expect("taken");
+        torn_down.expect("the call should be accepted");
         assert_eq!(events.next().await, Err(SubscriptionEnd::TornDown));
         assert!(session.try_next_call().await.is_none(), "the stream is closed");
     }
@@ -331,7 +332,7 @@ async fn dropping_the_events_closes_the_stream() {
         assert!(session.try_next_call().await.is_none());
         // Dropping `events` stops the SDK's connection in the background. Either error is valid, depending on how far
         // that has progressed.
-        let error = calls.revive(Vec::new()).await.expect_err("nobody there");
+        let error = calls.revive(Vec::new()).await.expect_err("no master is reachable");
         assert!(
             matches!(error, CallError::Ended { .. } | CallError::Disconnected { .. }),
             "{error}"
@@ -396,7 +397,7 @@ async fn redirect_to_unreachable_leader_fails_with_its_address() {
         let nobody = listener.local_addr().expect("address").to_string();
         drop(listener);
         let one = start_pointing_to(&nobody).await;
-        let error = scheduler(&one, transport).start().await.expect_err("nobody there");
+        let error = scheduler(&one, transport).start().await.expect_err("no master is reachable");
         assert!(error.to_string().contains(&nobody), "{error}");
     }
 }
@@ -438,12 +439,12 @@ async fn keeps_framework_changes_across_reconnection() {
             calls.update_framework(renamed, vec!["a".to_owned()], None),
             session.expect(call::Type::UpdateFramework)
         );
-        updated.expect("taken");
+        updated.expect("the call should be accepted");
         let (suppressed, _) = tokio::join!(
             calls.suppress(vec!["b".to_owned()]),
             session.expect(call::Type::Suppress)
         );
-        suppressed.expect("taken");
+        suppressed.expect("the call should be accepted");
         // The master refuses this REVIVE, so the suppressed roles do not change.
         let (refused, ()) = tokio::join!(calls.revive(Vec::new()), async {
             let (seq, _) = session.next_call().await;
@@ -578,6 +579,6 @@ async fn every_call_reaches_master_with_its_arguments() {
             let request = session.expect(call::Type::Request).await.request.expect("body");
             assert_eq!(request.requests.len(), 1);
         });
-        sent.expect("all are taken");
+        sent.expect("all calls should be accepted");
     }
 }
