@@ -28,8 +28,8 @@ pub enum Violation {
     #[error("updates-in-order: invariant violated: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
     #[error(
-        "tasks-survive-restarts: invariant violated: container {0} belongs to the task or executor \
-         {1}, which uses a different container"
+        "tasks-survive-restarts: invariant violated: the record of container {0} names {1} as its \
+         owner, but the owner's record names a different container"
     )]
     TwoContainers(ContainerId, String),
     #[error("no-task-lost: invariant violated: executor {0:?} has not ended but has no container")]

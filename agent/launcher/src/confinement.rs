@@ -61,8 +61,8 @@ impl ConfinementPlan {
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
             return Err(format!(
-                "invalid launch request: the volume {volume:?} must be below a directory that is \
-                 hidden from the container"
+                "invalid launch request: the volume {volume:?} is listed as an exception to the \
+                 hidden directories, but is not below any of them"
             ));
         }
         Ok(Self {

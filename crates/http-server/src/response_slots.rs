@@ -96,9 +96,9 @@ impl HttpBody for SlotGatedBody {
                 }
                 frame => {
                     self.has_ended = frame.is_none();
-                    // Return an empty frame in place of the end of the body. The reader then checks `is_end_stream`,
-                    // sees that the whole body has arrived, and applies no timeout to its next read. That read may have
-                    // to wait for a permit to prepare the response.
+                    // The wait for a permit (below) must not trigger the reader's timeout. So when the body ends, first
+                    // return an empty frame: the reader then sees that `is_end_stream` is true and stops applying the
+                    // timeout.
                     return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
                 }
             }

@@ -152,7 +152,7 @@ pub enum CredentialsError {
     Helper { program: String, what_went_wrong: String },
 }
 
-/// Settings of a registry host that cannot be used.
+/// Error for invalid settings of a registry host.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid settings for registry {host}: {problem}; correct the agent's hosts.toml")]
 pub struct HostsError {
