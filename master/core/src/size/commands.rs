@@ -39,7 +39,10 @@ fn log_bytes(command: &OperatorCommand) -> usize {
                 let each = window.unavailability.encoded_len() + FRAME;
                 total(&window.machine_ids) + each * window.machine_ids.len()
             });
-            schedule.encoded_len() + machines.sum::<usize>()
+            // Both copies of a hostname are in lowercase, which can make a non-ASCII name longer by half.
+            let ids = schedule.windows.iter().flat_map(|window| &window.machine_ids);
+            let growth = ids.map(|id| id.hostname()).filter(|name| !name.is_ascii()).map(str::len);
+            schedule.encoded_len() + machines.sum::<usize>() + growth.sum::<usize>()
         }
         OperatorCommand::StartMaintenance(machines)
         | OperatorCommand::StopMaintenance(machines) => total(machines),

@@ -88,6 +88,16 @@ fn refuses_oversized_operator_commands() {
     assert!(command > 4_000_000 && command <= COMMAND_BYTES_MAX, "{command} bytes");
 }
 
+/// Regression test: the master applied such a schedule in memory, but could not write it to the log.
+#[test]
+fn refuses_schedule_that_is_too_large_in_lowercase() {
+    // This letter has two bytes, and three bytes in lowercase.
+    let machine = v1::MachineId { hostname: Some("İ".repeat(1_500_000)), ip: None };
+    let windows = vec![Window { machine_ids: vec![machine], ..Window::default() }];
+    let refused = order(&mut Cluster::new(), OperatorCommand::UpdateSchedule(Schedule { windows }));
+    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+}
+
 #[test]
 fn refuses_tasks_that_are_too_large() {
     let mut cluster = Cluster::new();
