@@ -4,7 +4,7 @@
 //! unavailability, and frameworks receive inverse offers, but nothing is enforced. From START_MAINTENANCE to
 //! STOP_MAINTENANCE it is *down*: its agents are removed and cannot register.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::storage::v1::PutMaintenance;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -154,6 +154,7 @@ impl Master {
         for key in &keys {
             self.maintenance.machines.remove(key);
         }
+        let keys = BTreeSet::from_iter(keys);
         for window in &mut self.maintenance.schedule.windows {
             window.machine_ids.retain(|id| !keys.contains(&MachineKey::from(id)));
         }

@@ -98,6 +98,18 @@ fn refuses_schedule_that_is_too_large_in_lowercase() {
     assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
 }
 
+/// Regression test: STOP_MAINTENANCE took quadratic time, and blocked the leader meanwhile.
+#[test]
+fn stops_maintenance_of_many_machines() {
+    let mut cluster = Cluster::new();
+    let machine = |n: u32| v1::MachineId { hostname: Some(format!("{n:06}")), ip: None };
+    let machines: Vec<_> = (0..100_000).map(machine).collect();
+    let windows = vec![Window { machine_ids: machines.clone(), ..Window::default() }];
+    order(&mut cluster, OperatorCommand::UpdateSchedule(Schedule { windows })).expect("scheduled");
+    order(&mut cluster, OperatorCommand::StartMaintenance(machines.clone())).expect("started");
+    order(&mut cluster, OperatorCommand::StopMaintenance(machines)).expect("stopped");
+}
+
 #[test]
 fn refuses_tasks_that_are_too_large() {
     let mut cluster = Cluster::new();
