@@ -1,9 +1,14 @@
 //! Tests that an oversized field cannot break the leader. Each framework, operator and agent call is sent once per
-//! field, with that field made larger than a log entry.
+//! field, with that field made larger than a command in the log. The module `largest` enlarges all fields together,
+//! and searches for the largest sizes and the longest lists that the leader accepts.
 //!
 //! The lists of calls and fields come from the protobuf descriptors. When you add a call to the API, add a valid
 //! example of it (a template) to this file.
 
+mod largest;
+mod shape;
+
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures::FutureExt;
@@ -12,6 +17,7 @@ use mezzo_proto::storage::v1::Counters;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{self, master, scheduler};
 use mezzo_proto::{json, raw};
+use mezzo_replicated_log::MAX_PAYLOAD_BYTES;
 use mezzo_types::AgentId;
 use prost::encoding::{WireType, decode_varint, encode_key, encode_varint};
 use prost_types::field_descriptor_proto::Type;
@@ -20,7 +26,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use super::*;
 use crate::api;
 
-/// A size in bytes that exceeds the largest command that the log accepts.
+/// A size in bytes that exceeds the largest command that the leader proposes to the log.
 const HUGE: usize = mezzo_master_core::COMMAND_BYTES_MAX + 1000;
 
 /// Bodies of valid calls; names in capitals are replaced by ids of the test's cluster.
@@ -30,14 +36,15 @@ const SCHEDULER_CALLS: &[(scheduler::call::Type, &str)] = {
         (
             Call::Subscribe,
             r#""subscribe":{"framework_info":{"user":"nobody","name":"n","roles":["r"],
-                "capabilities":[{"type":"MULTI_ROLE"}]}}"#,
+                "capabilities":[{"type":"MULTI_ROLE"}],"labels":{"labels":[{"key":"k"}]}}}"#,
         ),
         (Call::Teardown, r#""framework_id":{"value":"FRAMEWORK"}"#),
         (
             Call::Accept,
             r#""accept":{"offer_ids":[{"value":"OFFER"}],"operations":[{"type":"LAUNCH","launch":{"task_infos":[{
                 "name":"t","task_id":{"value":"t"},"agent_id":{"value":"AGENT"},"command":{"value":"true"},
-                "resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]}]}}]}"#,
+                "resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01}}],
+                "labels":{"labels":[{"key":"k"}]}}]}}]}"#,
         ),
         (
             Call::Accept,
@@ -47,13 +54,14 @@ const SCHEDULER_CALLS: &[(scheduler::call::Type, &str)] = {
                     {"name":"disk","type":"SCALAR","scalar":{"value":32}},
                     {"name":"mem","type":"SCALAR","scalar":{"value":32}}]},
                 "task_group":{"tasks":[{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"AGENT"},
-                    "resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]}]}}}]}"#,
+                    "resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01}}]}]}}}]}"#,
         ),
         (
             Call::Accept,
             r#""accept":{"offer_ids":[{"value":"OFFER"}],"operations":[{"type":"RESERVE","id":{"value":"o"},
-                "reserve":{"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1},
-                    "allocation_info":{"role":"r"},"reservations":[{"type":"DYNAMIC","role":"r"}]}]}}]}"#,
+                "reserve":{"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01},
+                    "allocation_info":{"role":"r"},
+                    "reservations":[{"type":"DYNAMIC","role":"r","labels":{"labels":[{"key":"k"}]}}]}]}}]}"#,
         ),
         (Call::Decline, r#""decline":{"offer_ids":[{"value":"OFFER"}]}"#),
         (
@@ -94,7 +102,7 @@ const SCHEDULER_CALLS: &[(scheduler::call::Type, &str)] = {
         (
             Call::UpdateFramework,
             r#""update_framework":{"framework_info":{"user":"nobody","name":"n","id":{"value":"FRAMEWORK"},
-                "roles":["r"],"capabilities":[{"type":"MULTI_ROLE"}]}}"#,
+                "roles":["r"],"capabilities":[{"type":"MULTI_ROLE"}],"labels":{"labels":[{"key":"k"}]}}}"#,
         ),
     ]
 };
@@ -133,23 +141,29 @@ const OPERATOR_CALLS: &[(master::call::Type, &str)] = {
         (Call::GrowVolume, r#"{"agent_id":{"value":"AGENT"},"volume":VOLUME,"addition":RESERVED}"#),
         (
             Call::ShrinkVolume,
-            r#"{"agent_id":{"value":"AGENT"},"volume":VOLUME,"subtract":{"value":1}}"#,
+            r#"{"agent_id":{"value":"AGENT"},"volume":VOLUME,"subtract":{"value":0.5}}"#,
         ),
     ]
 };
 
 const RESERVED: &str = r#"{"name":"disk","type":"SCALAR","scalar":{"value":1},
-    "reservations":[{"type":"DYNAMIC","role":"r"}]}"#;
+    "reservations":[{"type":"DYNAMIC","role":"r","labels":{"labels":[{"key":"k"}]}}]}"#;
 const VOLUME: &str = r#"{"name":"disk","type":"SCALAR","scalar":{"value":1},
-    "reservations":[{"type":"DYNAMIC","role":"r"}],
+    "reservations":[{"type":"DYNAMIC","role":"r","labels":{"labels":[{"key":"k"}]}}],
     "disk":{"persistence":{"id":"v"},"volume":{"mode":"RW","container_path":"v"}}}"#;
 
-/// A fake log with the size limit of the real log.
-struct SizeLimitedLog;
+/// A fake log with the size limits of the real log.
+#[derive(Default)]
+struct SizeLimitedLog {
+    /// Total size of the appended entries.
+    appended_bytes: Cell<usize>,
+}
 
 impl Log for SizeLimitedLog {
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()> {
-        anyhow::ensure!(payload.len() <= mezzo_replicated_log::MAX_PAYLOAD_BYTES, "too large");
+        let bytes = payload.len();
+        anyhow::ensure!((1..=MAX_PAYLOAD_BYTES).contains(&bytes), "an entry has {bytes} bytes");
+        self.appended_bytes.update(|total| total + bytes);
         Ok(())
     }
 
@@ -167,28 +181,32 @@ struct World {
     leader: Leader<SizeLimitedLog>,
     stream: StreamId,
     /// The receiving ends of the framework's and the agent's connections, kept so that both stay open.
-    _events: queue::Receiver<Event>,
+    events: queue::Receiver<Event>,
     _messages: queue::Receiver<MasterToAgent>,
     ids: [(&'static str, String); 3],
 }
 
 impl World {
     fn new() -> World {
+        World::recover(Registry::default())
+    }
+
+    fn recover(registry: Registry) -> World {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
-        let registry = Registry { counters, ..Registry::default() };
+        let registry = Registry { counters, ..registry };
         let clock = Clock::start();
         let standby = Standby::new(&Flags::of(&[]), clock, &registry);
         let (core, view, metrics) = standby.lead(1, MasterInfo::default());
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
-        let leader = Leader::begin(core, clock, SizeLimitedLog, view, statistics, inbox, meters);
+        let leader = Leader::begin(core, clock, SizeLimitedLog::default(), view, statistics, inbox, meters);
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
         let (messages, to_agent) = queue::queue(queue::QueueLimits::messages(100));
         let mut world = World {
             leader: leader.expect("begins"),
             stream: StreamId(2),
-            _events: received,
+            events: received,
             _messages: to_agent,
             ids: ["FRAMEWORK", "AGENT", "OFFER"].map(|name| (name, String::new())),
         };
@@ -197,7 +215,7 @@ impl World {
         world.take(Message::Link { link, messages });
         let message = Box::new(register(None, Vec::new(), Vec::new()));
         world.take(Message::Input(Input::AgentMessage { link, principal: None, message }));
-        let mut next = || world._events.recv().now_or_never().flatten().expect("an event");
+        let mut next = || world.events.recv().now_or_never().flatten().expect("an event");
         let framework = next().subscribed.expect("SUBSCRIBED").framework_id.value;
         let offer = next().offers.expect("OFFERS").offers.remove(0);
         world.ids =
@@ -243,13 +261,42 @@ impl World {
         json::from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{text}: {error}"))
     }
 
-    /// Makes a request, which must be answered.
-    fn ask(&mut self, input: impl FnOnce(RequestId) -> Input) {
+    fn send_scheduler_call(&mut self, bytes: Vec<u8>) {
+        let bytes = bytes::Bytes::from(bytes);
+        let call = Box::new(Call::decode(bytes.clone()).expect("valid"));
+        if call.r#type() == scheduler::call::Type::Subscribe {
+            let (events, _received) = queue::queue(queue::QueueLimits::messages(100));
+            let stream = StreamId(3);
+            let first = Input::Subscribe { stream, call, principal: None };
+            self.take(Message::Stream { stream, events, first, charge: None });
+        } else {
+            let stream = Some(self.stream);
+            let task_infos = raw::task_infos(&bytes).expect("valid");
+            self.ask(|request| Input::Call { request, stream, call, task_infos });
+        }
+    }
+
+    fn send_operator_call(&mut self, bytes: Vec<u8>) {
+        let call = master::Call::decode(bytes::Bytes::from(bytes)).expect("valid");
+        self.ask(|request| input_of(call.r#type(), call, request));
+    }
+
+    /// Sends an agent's message over a new connection. Returns whether the connection is still open.
+    fn send_agent_message(&mut self, message: AgentToMaster) -> bool {
+        let link = LinkId(5);
+        let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
+        self.take(Message::Link { link, messages });
+        let message = Box::new(message);
+        self.take(Message::Input(Input::AgentMessage { link, principal: None, message }));
+        self.leader.links.contains_key(&link)
+    }
+
+    /// Makes a request, which must be answered. Returns the error, if the request was rejected.
+    fn ask(&mut self, input: impl FnOnce(RequestId) -> Input) -> Option<Refusal> {
         let request = RequestId(77);
         let (answer, answered) = oneshot::channel();
         self.take(Message::Request { request, answer, input: input(request), charge: None });
-        // Any reply will do: whether the request is rejected depends on which field is huge.
-        let _ = answered.now_or_never().expect("is answered").expect("is answered");
+        answered.now_or_never().expect("is answered").expect("is answered").err()
     }
 
     /// Checks that every command fitted into the log and that a new framework can still subscribe.
@@ -443,18 +490,7 @@ fn leader_survives_oversized_scheduler_calls() {
         assert!(!templates.is_empty(), "{name} has no template: add one");
         let count = schema.enlarge(".mezzo.v1.scheduler.Call", &templates, &mut |path, bytes| {
             let mut world = World::new();
-            let bytes = bytes::Bytes::from(bytes);
-            let call = Box::new(Call::decode(bytes.clone()).expect("valid"));
-            if kind == scheduler::call::Type::Subscribe {
-                let (events, _received) = queue::queue(queue::QueueLimits::messages(100));
-                let stream = StreamId(3);
-                let first = Input::Subscribe { stream, call, principal: None };
-                world.take(Message::Stream { stream, events, first, charge: None });
-            } else {
-                let stream = Some(world.stream);
-                let task_infos = raw::task_infos(&bytes).expect("valid");
-                world.ask(|request| Input::Call { request, stream, call, task_infos });
-            }
+            world.send_scheduler_call(bytes);
             world.check(&format!("{name} with a huge {path}"));
         });
         println!("{name}: {count} fields");
@@ -476,8 +512,7 @@ fn leader_survives_oversized_operator_calls() {
         }
         schema.enlarge(".mezzo.v1.master.Call", &templates, &mut |path, bytes| {
             let mut world = World::new();
-            let call = master::Call::decode(bytes.as_slice()).expect("valid");
-            world.ask(|request| input_of(kind, call, request));
+            world.send_operator_call(bytes);
             world.check(&format!("{name} with a huge {path}"));
         });
     }
@@ -527,14 +562,10 @@ fn leader_survives_oversized_agent_registrations() {
     // large for the log, and whether the connection is still open.
     let bring = |message: AgentToMaster, path: &str| {
         let mut world = World::new();
-        let link = LinkId(5);
-        let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
-        world.take(Message::Link { link, messages });
-        let message = Box::new(message);
-        world.take(Message::Input(Input::AgentMessage { link, principal: None, message }));
+        let is_open = world.send_agent_message(message);
         let is_too_large = !std::mem::take(&mut world.leader.unlogged).is_empty();
         world.check(path);
-        (is_too_large, world.leader.links.contains_key(&link))
+        (is_too_large, is_open)
     };
     let template =
         register(Some("c-S7"), vec![framework.clone()], vec![told(&task)]).encode_to_vec();
