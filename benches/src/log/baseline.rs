@@ -54,7 +54,8 @@ impl BaselineLog {
 
     fn order(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
         let commands = self.commands.as_mut().context("the baseline's stdin is not piped")?;
-        writeln!(commands, "{kind} {count}").context("cannot send input to the baseline program")?;
+        writeln!(commands, "{kind} {count}")
+            .context("cannot send input to the baseline program")?;
         let mut line = String::new();
         let mut answer = || {
             line.clear();

@@ -200,7 +200,8 @@ impl World {
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
-        let leader = Leader::begin(core, clock, SizeLimitedLog::default(), view, statistics, inbox, meters);
+        let leader =
+            Leader::begin(core, clock, SizeLimitedLog::default(), view, statistics, inbox, meters);
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
         let (messages, to_agent) = queue::queue(queue::QueueLimits::messages(100));
         let mut world = World {
