@@ -225,8 +225,8 @@ fn read_files(group: &Path) -> Result<()> {
 fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
     let options = Options { delays, ..Options::new(&fixture.root, fixture.pins()) };
     let accounting = Accounting::open(&options, &[(fixture.id()?, Grant::default())])?;
-    let complaints = accounting.state().complaints();
-    anyhow::ensure!(complaints.is_empty(), "{}", complaints.join("; "));
+    let warnings = accounting.state().warnings();
+    anyhow::ensure!(warnings.is_empty(), "{}", warnings.join("; "));
     Ok(accounting)
 }
 

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures::StreamExt;
-use mezzo_access::{Authenticator, Credential, Known, Realm};
+use mezzo_access::{Authenticator, Credential, Realm, Verifiers};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, PageRules, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -40,7 +40,7 @@ fn authenticator() -> Authenticator {
     let credentials =
         r#"{"credentials":[{"principal":"ops","secret":"x"},{"principal":"guest","secret":"x"}]}"#;
     std::fs::write(file.path(), credentials).unwrap();
-    Authenticator::new(Known::read(Some(file.path()), None).unwrap(), None, |path| match path {
+    Authenticator::new(Verifiers::read(Some(file.path()), None).unwrap(), None, |path| match path {
         "/watch" | "/upload" => Realm::Open,
         _ => Realm::Closed("here"),
     })

@@ -1,6 +1,6 @@
 //! Offline inspection of a log's records.
 
-use mezzo_store::FrameRecords;
+use mezzo_store::FamilyContents;
 use prost_raft::Message;
 use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, HardState, SnapshotMetadata};
 
@@ -53,7 +53,7 @@ pub enum Content {
 
 impl Inspection {
     /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's applied index.
-    pub fn of(state: &FrameRecords, entries: &FrameRecords, applied: u64) -> Self {
+    pub fn of(state: &FamilyContents, entries: &FamilyContents, applied: u64) -> Self {
         let conf_state = decoded::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
         let hard_state = decoded::<HardState>(state, HARD_STATE);
@@ -178,7 +178,7 @@ impl Inspection {
 }
 
 /// Decodes a record. Returns the default if it is missing or damaged.
-fn decoded<M: Message + Default>(state: &FrameRecords, key: &[u8]) -> M {
+fn decoded<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> M {
     state.get(key).and_then(|value| M::decode(value.as_slice()).ok()).unwrap_or_default()
 }
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     /// Returns the records of a single-node log: the leader's empty entry, then three payloads.
-    fn log() -> [FrameRecords; 2] {
+    fn log() -> [FamilyContents; 2] {
         let dir = TempDir::new().expect("a directory");
         let store = store(&dir);
         let config = Config { group_if_founded: GroupId([7; 16]), ..Config::new(5) };
@@ -224,14 +224,16 @@ mod tests {
         assert_eq!(survey.entries[0].content, Content::Nothing);
         assert_eq!(survey.entries[3].content, Content::Payload(b"three".to_vec()));
         assert_eq!((survey.term_of(4), survey.term_of(5)), (Some(1), None));
-        let nothing = Inspection::of(&FrameRecords::new(), &FrameRecords::new(), 0);
+        let nothing = Inspection::of(&FamilyContents::new(), &FamilyContents::new(), 0);
         assert_eq!(nothing, Inspection::default());
     }
 
     #[test]
     fn reports_faults_exactly_when_log_cannot_start() {
         let check =
-            |what: &str, applied: u64, damage: &dyn Fn(&mut FrameRecords, &mut FrameRecords)| {
+            |what: &str,
+             applied: u64,
+             damage: &dyn Fn(&mut FamilyContents, &mut FamilyContents)| {
                 let [mut state, mut entries] = log();
                 damage(&mut state, &mut entries);
                 let survey = Inspection::of(&state, &entries, applied);

@@ -1,6 +1,6 @@
 //! The log's keys and values in the store.
 
-use mezzo_store::{Batch, FrameRecords, ReadError, Snapshot, Store};
+use mezzo_store::{Batch, FamilyContents, ReadError, Snapshot, Store};
 use prost_raft::Message;
 use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 
@@ -113,7 +113,7 @@ impl Source for Snapshot<'_> {
 
 /// Reads from an in-memory copy of the `log_state` column family, such as the records recovered from a damaged store.
 /// All other column families appear empty.
-impl Source for &FrameRecords {
+impl Source for &FamilyContents {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
     }

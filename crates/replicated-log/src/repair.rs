@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_store::FrameRecords;
+use mezzo_store::FamilyContents;
 use prost_raft::Message;
 use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 
@@ -23,8 +23,8 @@ const TERMS_SKIPPED: u64 = 1000;
 /// `applied` is the application's applied index; if it is unknown, all remaining entries are delivered again. Returns
 /// the applied index to start with and a description of each loss.
 pub fn repair(
-    state: &mut FrameRecords,
-    entries: &mut FrameRecords,
+    state: &mut FamilyContents,
+    entries: &mut FamilyContents,
     node_id: u64,
     applied: Option<u64>,
 ) -> (u64, Vec<String>) {
@@ -97,7 +97,12 @@ pub fn repair(
 /// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`repair`]
 /// first. The node will lead in a term above `term`, which must exceed any term that the old group may have
 /// reached.
-pub fn force_new_group(state: &mut FrameRecords, entries: &FrameRecords, node_id: u64, term: u64) {
+pub fn force_new_group(
+    state: &mut FamilyContents,
+    entries: &FamilyContents,
+    node_id: u64,
+    term: u64,
+) {
     let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
     // Clear the vote, because it was cast in the old group.
@@ -110,8 +115,8 @@ pub fn force_new_group(state: &mut FrameRecords, entries: &FrameRecords, node_id
 /// Returns the records of a new single-node log without entries, which continues after entry `index` of term
 /// `index_term`. Use it for application state that already includes the entries up to `index`. The node will lead in a
 /// term above `term`.
-pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> FrameRecords {
-    let mut state = FrameRecords::new();
+pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> FamilyContents {
+    let mut state = FamilyContents::new();
     // `base` is the position after which the log continues. It must be at least index 1, because raft treats a snapshot
     // at index 0 as empty.
     let base = SnapshotMetadata {
@@ -129,7 +134,7 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Fram
 /// Writes the records that make `node_id` the only member of a new group. The membership changes in log entries up to
 /// index `last` will be ignored when those entries are replayed.
 fn put_alone(
-    state: &mut FrameRecords,
+    state: &mut FamilyContents,
     node_id: u64,
     hard_state: HardState,
     base: SnapshotMetadata,
@@ -152,11 +157,11 @@ fn put_alone(
     state.insert(BASE.to_owned(), base.encode_to_vec());
 }
 
-fn take<M: Message + Default>(state: &FrameRecords, key: &[u8]) -> Option<M> {
+fn take<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> Option<M> {
     M::decode(state.get(key)?.as_slice()).ok()
 }
 
-fn decode(entries: &FrameRecords, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
+fn decode(entries: &FamilyContents, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
     let mut sound = BTreeMap::new();
     for (key, value) in entries {
         match Entry::decode(value.as_slice()) {
@@ -202,7 +207,7 @@ mod tests {
         Store::open(dir.path(), &layout).expect("opens")
     }
 
-    fn saved(store: &Store, family: &str) -> FrameRecords {
+    fn saved(store: &Store, family: &str) -> FamilyContents {
         let items = store.scan(family, b"").map(|item| item.expect("reads"));
         items.map(|(key, value)| (key.into_vec(), value.into_vec())).collect()
     }
@@ -213,7 +218,7 @@ mod tests {
 
     /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner, and another
     /// payload.
-    fn member() -> (FrameRecords, FrameRecords) {
+    fn member() -> (FamilyContents, FamilyContents) {
         let dir = TempDir::new().expect("a directory");
         let state = StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
@@ -255,8 +260,8 @@ mod tests {
 
     /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and its status.
     fn lead(
-        state: FrameRecords,
-        entries: FrameRecords,
+        state: FamilyContents,
+        entries: FamilyContents,
         applied: u64,
     ) -> (Vec<Vec<u8>>, u64, Status) {
         let dir = TempDir::new().expect("a directory");
@@ -300,7 +305,7 @@ mod tests {
 
     #[test]
     fn state_without_log_starts_as_leader() {
-        let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), FrameRecords::new(), 40);
+        let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), FamilyContents::new(), 40);
         assert_eq!((payloads.len(), term), (0, 5001));
         assert_eq!((status.first_index, status.commit_index, status.voters), (41, 41, vec![2]));
     }

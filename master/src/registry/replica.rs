@@ -159,7 +159,7 @@ impl Replica {
                  to the other masters"
             )
         })?;
-        let masters = Masters::new(peers, identity.clone(), node, log.heard());
+        let masters = Masters::new(peers, identity.clone(), node, log.peer_metadata());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
         let (node_id, leader, stranded) = (node.node_id, None, false);
