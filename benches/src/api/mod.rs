@@ -120,7 +120,7 @@ fn run(
     report: Report<'_>,
 ) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let measured = runtime.block_on(work).with_context(|| format!("bench `api/{name}` failed"))?;
     measured.into_iter().for_each(report);
     Ok(())

@@ -104,16 +104,16 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         conditions,
         note: format!(
             "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile of {} \
-             samples; median {:.3} ms, longest {:.3} ms; workload: {:.0} tasks/s with {UPDATES_PER_TASK} updates each, \
-             so each of {} subscribers receives {:.0} events/s ({:.1} MiB/s in total); the samples come from \
-             {decoding} subscribers and exclude TASK_RUNNING; the master's CPU use in cores: {:.2}",
+             samples; median {:.3} ms, longest {:.3} ms. Workload: {} subscribers, each receiving {:.0} events/s \
+             ({:.1} MiB/s in total), from {:.0} tasks/s. Only {decoding} of the subscribers time the events, and \
+             TASK_RUNNING is not timed. The master uses {:.2} cores",
             lags.len(),
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),
-            (after.ended - before.ended) as f64 / seconds,
             size.watchers,
             seen.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
             bytes / seconds / 1024.0 / 1024.0,
+            (after.ended - before.ended) as f64 / seconds,
             spent / seconds,
         ),
     }];

@@ -197,8 +197,8 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         unit: "ms",
         goal: Some(Goal::AtMost(1.0)),
         note: format!(
-            "elapsed time to read the eBPF counters of {} tasks, median of {} rounds; the ratio compares CPU times \
-             (eBPF: {:.3} ms); baseline: CPU time to read each task's cgroup files {}",
+            "elapsed time to read the eBPF counters of {} tasks, median of {} rounds. Baseline and Ratio use CPU time \
+             instead, which is {:.3} ms with eBPF. The baseline reads each task's cgroup files {}",
             groups.len(),
             times.len(),
             median(&ours),

@@ -46,7 +46,7 @@ const CALL: Duration = Duration::from_millis(300);
 pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let size = if all.quick { &QUICK } else { &FULL };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let measured = runtime.context("cannot start the runtime")?.block_on(measure(size));
+    let measured = runtime.context("cannot start the async runtime")?.block_on(measure(size));
     measured.context("bench `failover` failed")?.into_iter().for_each(report);
     Ok(())
 }

@@ -26,7 +26,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let cluster = Cluster::start(Options { resources, ..Options::default() })?;
     let (registry, podman) = (Registry::start()?, Podman::new()?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let measured = runtime.context("cannot start the runtime")?.block_on(async {
+    let measured = runtime.context("cannot start the async runtime")?.block_on(async {
         let image = registry.push_busybox("busybox", "", &[])?;
         let mut driver = Driver::connect(cluster.address()).await?;
         report(crowd(&mut driver, &registry, &image, sizes).await?);

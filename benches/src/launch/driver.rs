@@ -150,7 +150,8 @@ impl Driver {
     /// Handles one event, and returns its status if it is an update. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<TaskStatus>> {
         while let Some(answer) = self.answers.try_join_next() {
-            answer.context("the task that sends a launch panicked or was cancelled")??;
+            answer
+                .context("the async task that sends an ACCEPT call panicked or was cancelled")??;
         }
         let event = tokio::time::timeout(TIMEOUT, self.events.next()).await;
         match event

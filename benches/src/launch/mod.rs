@@ -96,7 +96,7 @@ fn options() -> Options {
 
 fn runtime() -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.context("cannot start the runtime")
+    runtime.context("cannot start the async runtime")
 }
 
 async fn all(

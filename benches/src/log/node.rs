@@ -52,7 +52,7 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         addresses.collect::<Result<Vec<SocketAddr>, _>>().context("invalid node address")?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let store = Layout::new("bench", 1, FAMILIES.into_iter().chain([STATE]));
     let store = Store::open(Path::new(dir), &store)?;
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };

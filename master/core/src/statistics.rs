@@ -241,7 +241,7 @@ impl Statistics {
         *count += 1;
     }
 
-    /// Counts the first report to a framework that a task ended or became unreachable.
+    /// Counts a task that has ended or become unreachable. Call it only for the first status that reports this.
     pub(crate) fn task_ended(&mut self, framework: &FrameworkId, status: &TaskStatus) {
         if mezzo_types::is_terminal(status.state())
             && let Some(framework) = self.framework(framework)

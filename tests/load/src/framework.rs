@@ -56,7 +56,7 @@ struct LoadScheduler {
 /// all tasks to end.
 pub fn run(arguments: Arguments) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the runtime")?.block_on(launch(arguments))
+    runtime.context("cannot start the async runtime")?.block_on(launch(arguments))
 }
 
 async fn launch(arguments: Arguments) -> Result<()> {

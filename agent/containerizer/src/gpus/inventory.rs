@@ -70,7 +70,7 @@ impl Inventory {
         self.gpus.is_empty()
     }
 
-    /// Finds a GPU by id. A path also matches a GPU that is now configured under another path to the same device.
+    /// Finds a GPU by id. If `id` is a path, it also matches a GPU whose configured path leads to the same device.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
         let named = self.gpus.iter().find(|gpu| gpu.id == id);
         named.or_else(|| {

@@ -87,8 +87,8 @@ pub(crate) enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// This master has no reason to campaign: another master's znode has a lower sequence number, or it is already the
-    /// leader.
+    /// This master has no reason to campaign: another master's znode has a lower sequence number, or this master is
+    /// already the leader.
     Idle,
     /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },

@@ -61,8 +61,8 @@ fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<()
             (Caller::Operator, None) => {}
             (Caller::Operator, Some(named)) => {
                 return Err(format!(
-                    "{resource} has allocation_info.role '{named}': operators can only convert unallocated \
-                     resources; omit allocation_info"
+                    "{resource} has allocation_info.role '{named}': an operator call can use only \
+                     unallocated resources; omit allocation_info"
                 ));
             }
         }
