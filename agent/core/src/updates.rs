@@ -113,6 +113,10 @@ impl Core {
 
     pub(crate) fn acknowledge(&mut self, now: Now, message: Acknowledge) {
         let key: TaskKey = (message.framework_id.into(), message.task_id.into());
+        if !self.tasks.contains(&key) {
+            // The framework acknowledged an update that the agent did not store. As below, it may now reuse the id.
+            self.link.discard_deferred_kills(&key);
+        }
         let mut changes = Vec::new();
         let Some(outcome) = self.updates.acknowledge(now, &key, &message.uuid, &mut changes) else {
             self.statistics.acknowledgements_invalid += 1;

@@ -179,6 +179,17 @@ fn acknowledgement_of_terminal_update_discards_waiting_kill() {
 }
 
 #[test]
+fn acknowledgement_for_unknown_task_discards_waiting_kill() {
+    let mut world = creating();
+    world.kill("t", None);
+    world.acknowledge_uuid("t", vec![1; 16].into());
+    world.run(&task("t"), framework(&[]));
+    world.made(2, Ok(()));
+    let lines = world.transcript();
+    assert!(lines.contains("launch t") && !lines.contains("send t"), "{lines}");
+}
+
+#[test]
 fn ignores_duplicate_of_deferred_operation() {
     let mut world = creating();
     world.apply(3, reserve("cpus:1"));
