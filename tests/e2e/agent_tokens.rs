@@ -117,6 +117,7 @@ fn running(run: &RunTask) -> StatusUpdate {
         framework_id: framework.value,
         status: Some(status),
         latest_state: TaskState::TaskRunning as i32,
+        last_launch: None,
     }
 }
 

@@ -136,7 +136,7 @@ impl Core {
     /// Sends the task and operation updates that are due.
     fn forward_updates(&mut self) {
         let link = self.link.registered_id();
-        self.updates.forward(link, &self.tasks, &mut self.output);
+        self.updates.forward(link, self.identity.last_launch(), &self.tasks, &mut self.output);
         self.operations.forward(link, &mut self.output);
     }
 

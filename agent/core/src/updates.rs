@@ -102,8 +102,12 @@ impl Core {
         let Some(link) = self.link.id() else { return };
         status.uuid = Some(Bytes::copy_from_slice(self.ids.next_uuid().as_bytes()));
         let latest_state = status.state;
-        let update =
-            StatusUpdate { framework_id: key.0.to_string(), status: Some(status), latest_state };
+        let update = StatusUpdate {
+            framework_id: key.0.to_string(),
+            status: Some(status),
+            latest_state,
+            last_launch: Some(self.identity.last_launch()),
+        };
         self.output.send_after(
             link,
             agent_to_master::Message::StatusUpdate(Box::new(update)),

@@ -633,6 +633,7 @@ fn status_update(framework: &str, task: &str, state: v1::TaskState, uuid: u8) ->
         framework_id,
         status: Some(status),
         latest_state,
+        last_launch: None,
     }))
 }
 

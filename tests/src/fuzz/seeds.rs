@@ -407,6 +407,7 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
         framework_id: "f".to_owned(),
         status: Some(status("t")),
         latest_state: v1::TaskState::TaskRunning as i32,
+        last_launch: None,
     };
     let again = Register {
         agent_info: Some(v1::AgentInfo {

@@ -163,3 +163,13 @@ fn wrong_acknowledgements_are_counted_and_dropped() {
     assert_eq!(world.core.statistics().acknowledgements_invalid, 3);
     assert_eq!(world.core.statistics().acknowledgements_valid, 0);
 }
+
+#[test]
+fn updates_carry_position_of_last_launch() {
+    let mut world = World::registered();
+    world.running("t");
+    world.kill("unknown", None);
+    let updates = world.effects.iter().filter_map(super::update);
+    let sequences: Vec<_> = updates.map(|sent| sent.last_launch.unwrap().sequence).collect();
+    assert_eq!(sequences, [1, 1]);
+}

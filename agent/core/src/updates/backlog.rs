@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_proto::internal::v1::{StatusUpdate, agent_to_master};
+use mezzo_proto::internal::v1::{LaunchPosition, StatusUpdate, agent_to_master};
 use mezzo_proto::storage::v1::UpdateRecord;
 use mezzo_proto::{memory_of, v1};
 use mezzo_status_updates::{
@@ -245,7 +245,13 @@ impl Updates {
     }
 
     /// Sends the updates that are due, each with the latest state of its task.
-    pub(crate) fn forward(&mut self, link: Option<LinkId>, tasks: &Tasks, output: &mut Output) {
+    pub(crate) fn forward(
+        &mut self,
+        link: Option<LinkId>,
+        last_launch: LaunchPosition,
+        tasks: &Tasks,
+        output: &mut Output,
+    ) {
         while let Some(StreamEffect::Send { stream, update }) = self.streams.poll_effect() {
             let Some(link) = link else { continue };
             let PendingUpdate { status, after, .. } = update.body;
@@ -254,6 +260,7 @@ impl Updates {
                 framework_id: stream.0.to_string(),
                 status: Some(*status),
                 latest_state,
+                last_launch: Some(last_launch),
             };
             output.send_after(
                 link,

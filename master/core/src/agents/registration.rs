@@ -303,6 +303,5 @@ impl Master {
 
 /// Returns the sequence number of the last launch that the agent received.
 pub(super) fn last_launch(register: &Register) -> LaunchPosition {
-    let last = register.last_launch.unwrap_or_default();
-    LaunchPosition { term: last.term, sequence: last.sequence }
+    register.last_launch.unwrap_or_default().into()
 }

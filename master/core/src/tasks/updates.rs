@@ -15,7 +15,7 @@ use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::size;
-use crate::tasks::{STATUS_BYTES_MAX, beginning};
+use crate::tasks::{LaunchPosition, STATUS_BYTES_MAX, beginning};
 
 /// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
 /// no budget check.
@@ -45,6 +45,12 @@ impl Master {
             self.answer_stray(link, &framework, &id, status.uuid);
             return;
         };
+        // An update of an earlier task with this id can cross the launch. Applying it would end the new task on the
+        // master only, and the task would run on unseen while its resources are offered again.
+        if update.last_launch.is_some_and(|last| task.launch > LaunchPosition::from(last)) {
+            self.statistics.updates_invalid += 1;
+            return;
+        }
         self.statistics.updates_valid += 1;
         // Even a truncated status keeps its ids and its UUID, so their lengths must be limited.
         status.uuid.take_if(|uuid| uuid.len() > size::STATUS_ID_BYTES_MAX);

@@ -517,6 +517,7 @@ impl Cluster {
                 framework_id: framework.value.clone(),
                 status: Some(status),
                 latest_state: state as i32,
+                last_launch: None,
             })),
         );
     }

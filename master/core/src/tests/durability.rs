@@ -92,8 +92,12 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
     });
     assert_eq!(told, Some(removed));
 
-    let update =
-        StatusUpdate { framework_id: id.value, latest_state: latest.state, status: Some(latest) };
+    let update = StatusUpdate {
+        framework_id: id.value,
+        latest_state: latest.state,
+        status: Some(latest),
+        last_launch: None,
+    };
     let update = agent_says(LinkId(9), ToMaster::StatusUpdate(Box::new(update)));
     let told = effects(&mut cluster, update).into_iter().find_map(|effect| match effect {
         Effect::Agent { message, after, .. } => {

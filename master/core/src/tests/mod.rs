@@ -22,6 +22,7 @@ mod operations;
 mod operator_commands;
 mod principals;
 mod random;
+mod reused_ids;
 mod sizes;
 mod statistics;
 mod stored_values;

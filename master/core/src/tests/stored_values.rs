@@ -25,6 +25,7 @@ fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
             framework_id: id.value.clone(),
             latest_state: status.state,
             status: Some(status.clone()),
+            last_launch: None,
         };
         cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
         assert_eq!(cluster.take_statuses(stream), [status], "the framework gets the full update");
@@ -144,7 +145,12 @@ fn limits_ids_of_stored_statuses() {
         ..v1::TaskStatus::default()
     };
     let framework_id = id.value.clone();
-    let update = StatusUpdate { framework_id, latest_state: status.state, status: Some(status) };
+    let update = StatusUpdate {
+        framework_id,
+        latest_state: status.state,
+        status: Some(status),
+        last_launch: None,
+    };
     cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
     let task = cluster.master.frameworks.get(&id.value).and_then(|of| of.tasks().get("t"));
     let stored = task.and_then(|task| task.last_status.as_deref()).expect("stored");

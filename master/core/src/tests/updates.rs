@@ -225,6 +225,7 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
         framework_id: id.value.clone(),
         status: Some(status),
         latest_state: TaskState::TaskRunning as i32,
+        last_launch: None,
     };
     cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update.clone())));
     assert_eq!(cluster.take_statuses(stream)[0].message(), message);

@@ -28,6 +28,12 @@ impl From<LaunchPosition> for mezzo_proto::internal::v1::LaunchPosition {
     }
 }
 
+impl From<mezzo_proto::internal::v1::LaunchPosition> for LaunchPosition {
+    fn from(position: mezzo_proto::internal::v1::LaunchPosition) -> Self {
+        Self { term: position.term, sequence: position.sequence }
+    }
+}
+
 /// The master's record of a task. It exists from the launch until the framework acknowledges the task's terminal
 /// update.
 #[derive(Debug)]
