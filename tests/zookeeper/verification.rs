@@ -56,7 +56,8 @@ async fn open_or_read_only_path_verifies_no_master() {
 async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    // No machine has a multicast address, and a TCP connection to it fails without sending a packet.
+    // Use a multicast address. It is never local, so the agent treats the master as remote. A TCP connection to such an
+    // address fails without sending a packet.
     let remote = v1::Address { hostname: None, ip: Some("233.252.0.9".to_owned()), port: 5050 };
     let info = v1::MasterInfo { address: Some(remote), ..master(9) };
     let at = ZooKeeperUrl::parse(&url).expect("the URL should be valid");

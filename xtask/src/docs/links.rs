@@ -1,4 +1,4 @@
-//! Checks links in the built HTML, so that anchors are exactly those that mdBook generates.
+//! Checks links. Reads the built HTML, because the Markdown does not contain the anchors that mdBook generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};

@@ -154,9 +154,9 @@ impl HierarchicalAllocator {
             self.quotas.withhold(number, &agent.left().open);
         }
         limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
-        // `patient` lists the clients (frameworks in roles) that were skipped because the agent has less free than
-        // their minimum offer size. If one of them has waited long enough, hold the agent back: offer it to no other
-        // framework until enough is free.
+        // `patient` lists the clients (pairs of a framework and a role) that were skipped because the agent's free
+        // resources are below their minimum offer size. If one of these clients has waited long enough, hold the agent
+        // back: offer it to no other framework until enough resources are free.
         let agents = self.numbers.len();
         let mut patient = patient.into_iter().filter(|_| kept.is_none());
         if patient.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {

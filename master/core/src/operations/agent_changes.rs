@@ -146,8 +146,8 @@ impl Master {
             .map_err(|error| format!("the agent's total_resources is invalid: {error}"))?;
         if total.quantities() != configured.quantities() {
             return Err(format!(
-                "the agent's total_resources is {total}, which differs in quantity from \
-                 agent_info.resources, {configured}: reservations and volumes must not change the \
+                "the amounts in the agent's total_resources ({total}) differ from those in \
+                 agent_info.resources ({configured}): reservations and volumes must not change the \
                  amounts"
             ));
         }
