@@ -4,7 +4,7 @@
 //! |---|---|
 //! | here | the overall flow of an ACCEPT |
 //! | `offers` | validation of the offers, and errors for invalid offers |
-//! | `work` | the limit on operations for agents with many reservations |
+//! | `work` | the limit on operations and tasks for agents with many reservations |
 //! | `transaction` | applying operations in order, then committing and sending the results |
 //! | `launch` | LAUNCH |
 //! | `executor` | LAUNCH of tasks for an executor, and LAUNCH_GROUP |

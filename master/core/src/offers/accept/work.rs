@@ -1,6 +1,6 @@
-//! Limits the work that the operations of one ACCEPT can cause.
+//! Limits the work that the operations and tasks of one ACCEPT can cause.
 //!
-//! The master and the allocator scan all resources of an agent several times per operation. With thousands of
+//! The master and the allocator scan an agent's resources several times per operation and task. With thousands of
 //! reservations, one call could otherwise block the master.
 
 use mezzo_proto::v1;
@@ -8,7 +8,9 @@ use mezzo_proto::v1::scheduler::call;
 use mezzo_types::OfferId;
 
 use super::transaction::count_tasks;
+use crate::agents::Agent;
 use crate::master::Master;
+use crate::offers::Offer;
 use crate::size::{resource_bytes, resource_lists};
 
 /// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth of a second.
@@ -24,17 +26,64 @@ const LABEL_BYTES: usize = 2048;
 /// Estimated work of checking which volumes one task uses, counted in resources scanned.
 const TASK_WORK: usize = 4;
 
+/// This many bytes of a resource cost a launch as much as one additional resource. The value is lower than
+/// [`LABEL_BYTES`], because the estimate for a launch has no factor [`PASSES`].
+const LAUNCH_BYTES: usize = 64;
+
+/// Number of launches that stay within [`WORK_MAX`] on any agent, and therefore need no estimate.
+const FEW_LAUNCHES: usize = 32;
+
 impl Master {
-    /// Checks that the operations stay within the work limit. A single operation is always allowed.
+    /// Checks that the launches and the other operations each stay within the work limit.
     pub(crate) fn check_work(&self, accept: &call::Accept) -> Result<(), String> {
+        self.check_launch_work(accept)?;
+        self.check_operation_work(accept)
+    }
+
+    fn first_offer(&self, accept: &call::Accept) -> Option<(&Offer, &Agent)> {
+        let offer = self.offers.get(&OfferId::from(accept.offer_ids.first()?))?;
+        Some((offer, self.agents.get(&offer.agent)?))
+    }
+
+    /// Checks the work of the launches. Each launch copies and sorts the offered resources, even if it fails.
+    fn check_launch_work(&self, accept: &call::Accept) -> Result<(), String> {
+        let operations = &accept.operations;
+        let groups = operations.iter().filter(|of| of.launch_group.is_some()).count();
+        let launches = count_tasks(operations) + groups;
+        if launches <= FEW_LAUNCHES {
+            return Ok(());
+        }
+        let Some((offer, agent)) = self.first_offer(accept) else { return Ok(()) };
+        // The reservations of other roles count only if a task uses a shared volume. The allocator then recomputes all
+        // free resources of the agent.
+        let mut wanted = tasks_of(operations).flat_map(|task| &task.resources);
+        let scanned = if wanted.any(|resource| resource.shared.is_some()) {
+            agent.total().to_proto()
+        } else {
+            agent.total().eligible_for(&offer.role).to_proto()
+        };
+        let reserved = operations.iter().flat_map(|of| &of.reserve).flat_map(|of| &of.resources);
+        let created = operations.iter().flat_map(|of| &of.create).flat_map(|of| &of.volumes);
+        let resources = scanned.iter().chain(reserved).chain(created);
+        let each: usize = resources.map(|of| 1 + resource_bytes(of) / LAUNCH_BYTES).sum();
+        if launches * each <= WORK_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "accept.operations has {launches} tasks and task groups: the agent's reservations and \
+             volumes allow at most {} in one call; use several calls",
+            FEW_LAUNCHES.max(WORK_MAX / each)
+        ))
+    }
+
+    /// Checks the work of operations such as RESERVE. A single operation is always allowed.
+    fn check_operation_work(&self, accept: &call::Accept) -> Result<(), String> {
         let changes = accept.operations.iter().filter(|of| resource_lists(of).next().is_some());
         let operations = changes.clone().count();
         if operations <= 1 {
             return Ok(());
         }
-        let offer = accept.offer_ids.first().and_then(|id| self.offers.get(&OfferId::from(id)));
-        let agent = offer.and_then(|offer| self.agents.get(&offer.agent));
-        let Some(agent) = agent else { return Ok(()) };
+        let Some((_, agent)) = self.first_offer(accept) else { return Ok(()) };
         let mut resources = weight(&agent.total().to_proto());
         // Each DESTROY scans the agent's tasks, including the tasks that this call launches.
         let tasks = agent.tasks().len() + count_tasks(&accept.operations);
@@ -56,6 +105,13 @@ impl Master {
              separate reservations and volumes on the agent"
         ))
     }
+}
+
+/// Returns the tasks of all LAUNCH and LAUNCH_GROUP operations.
+fn tasks_of(operations: &[v1::offer::Operation]) -> impl Iterator<Item = &v1::TaskInfo> {
+    let launched = operations.iter().flat_map(|of| &of.launch).flat_map(|of| &of.task_infos);
+    let groups = operations.iter().flat_map(|of| &of.launch_group);
+    launched.chain(groups.flat_map(|of| &of.task_group.tasks))
 }
 
 /// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every `LABEL_BYTES` of its size,

@@ -233,6 +233,29 @@ fn work_limit_counts_the_tasks_that_each_destroy_scans() {
 }
 
 #[test]
+fn work_limit_counts_the_reservations_that_each_launch_scans() {
+    let with_labels_in = |role: &str| {
+        let mut resources = labelled("", 9000).reserve.expect("a RESERVE").resources;
+        resources[0].reservations[0].role = Some(role.to_owned());
+        let mut rig = Rig::new();
+        rig.cluster.operate(&rig.agent, reserve_all(resources)).expect("reserved");
+        rig.next_offer();
+        rig
+    };
+    let launches = |count: usize| vec![launch(v1::TaskInfo::default()); count];
+    assert!(!is_too_large(with_labels_in("web"), launches(100)));
+    assert!(is_too_large(with_labels_in("web"), launches(300)));
+
+    let empty_group = Operation { launch_group: Some(Box::default()), ..Operation::default() };
+    assert!(is_too_large(with_labels_in("web"), vec![empty_group; 300]));
+    assert!(is_too_large(Rig::new(), [vec![labelled("", 9000)], launches(300)].concat()));
+
+    assert!(!is_too_large(with_labels_in("batch"), launches(300)));
+    let sharing = launch(v1::TaskInfo { resources: vec![shared("v", 1)], ..Default::default() });
+    assert!(is_too_large(with_labels_in("batch"), vec![sharing; 300]));
+}
+
+#[test]
 fn limits_operation_status_of_an_agent() {
     use mezzo_proto::internal::v1::OperationUpdate;
     use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
