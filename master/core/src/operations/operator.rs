@@ -61,7 +61,7 @@ impl Master {
             caller: validation::operation::Caller::Operator,
             principal,
             total: agent.total(),
-            used: &self.used_volumes(id),
+            used: &self.used_volumes(id, &operation),
         };
         validation::operation::check(&operation, &context).map_err(|message| {
             Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {message}"))

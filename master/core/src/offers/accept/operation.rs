@@ -1,8 +1,10 @@
 //! Resource operations in an ACCEPT, such as RESERVE and CREATE. Each is validated and applied before the agent
 //! confirms it, so that later operations of the same ACCEPT see its result.
 
+use std::collections::BTreeSet;
+
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Now, OfferId, ResourceOperation, Resources};
+use mezzo_types::{AgentId, Now, OfferId, Resource, ResourceOperation, Resources};
 
 use super::transaction::AcceptTransaction;
 use crate::master::Master;
@@ -101,9 +103,7 @@ impl Master {
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
         });
-        // Finding the used volumes scans all tasks of the agent, and only DESTROY needs them.
-        let destroys = matches!(operation, ResourceOperation::Destroy { .. });
-        let used = if destroys { self.used_volumes(&transaction.agent) } else { Resources::new() };
+        let used = self.used_volumes(&transaction.agent, &operation);
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Framework(framework, &transaction.role),
             principal: framework.info().principal.as_deref(),
@@ -141,7 +141,7 @@ impl Master {
             let left = transaction.remaining.convert(&steps).map_err(|error| error.to_string())?;
             (left, Resources::default())
         };
-        if destroys {
+        if matches!(operation, ResourceOperation::Destroy { .. }) {
             self.rescind_volumes(now, &transaction.agent, &operation.consumed().unallocated());
         }
         self.allocator
@@ -179,16 +179,27 @@ impl Master {
         }
     }
 
-    /// Returns the persistent volumes that tasks on the agent use. Clears the allocation role of each returned volume.
-    pub(crate) fn used_volumes(&self, agent: &AgentId) -> Resources {
-        let Some(agent) = self.agents.get(agent) else { return Resources::default() };
-        let tasks = agent.tasks().iter();
-        let tasks = tasks.filter_map(|(f, task)| self.frameworks.task(f, task));
-        tasks
-            .filter(|task| task.holds_resources)
-            .map(|task| task.resources.persistent_volumes().unallocated())
-            .sum()
+    /// Returns the volumes of a DESTROY that tasks on the agent use, without allocation roles. The result is empty for
+    /// other operations.
+    pub(crate) fn used_volumes(&self, agent: &AgentId, operation: &ResourceOperation) -> Resources {
+        let ResourceOperation::Destroy { volumes } = operation else { return Resources::new() };
+        let Some(agent) = self.agents.get(agent) else { return Resources::new() };
+        let tasks = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
+        let held = tasks.filter(|task| task.holds_resources).flat_map(|task| task.resources.iter());
+        // Compare only keys, because thousands of tasks can share volumes that have thousands of labels.
+        let mut unused: BTreeSet<_> = volumes.iter().filter_map(volume_key).collect();
+        for key in held.filter_map(volume_key) {
+            unused.remove(&key);
+        }
+        let is_used =
+            |volume: &Resource| volume_key(volume).is_some_and(|key| !unused.contains(&key));
+        volumes.filter(is_used).unallocated()
     }
+}
+
+/// Returns the persistence id and the role of a volume. Together they identify the volume on its agent.
+fn volume_key(resource: &Resource) -> Option<(&str, &str)> {
+    Some((resource.persistence_id()?, resource.reservation_role()?))
 }
 
 /// Describes the operation for the audit log.

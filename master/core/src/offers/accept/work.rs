@@ -23,7 +23,7 @@ const PASSES: usize = 64;
 /// This many bytes of reservation labels take as long to scan as one additional resource.
 const LABEL_BYTES: usize = 2048;
 
-/// Estimated work of checking which volumes one task uses, counted in resources scanned.
+/// Minimum work of checking which volumes one task uses, counted in resources scanned.
 const TASK_WORK: usize = 4;
 
 /// This many bytes of a resource cost a launch as much as one additional resource. The value is lower than
@@ -88,7 +88,7 @@ impl Master {
         // Each DESTROY scans the agent's tasks, including the tasks that this call launches.
         let tasks = agent.tasks().len() + count_tasks(&accept.operations);
         let destroys = changes.clone().filter(|of| of.destroy.is_some()).count();
-        let mut work = destroys * tasks * TASK_WORK;
+        let mut work = if destroys == 0 { 0 } else { destroys * self.destroy_work(agent, accept) };
         for operation in changes {
             let named: usize = resource_lists(operation).map(<[_]>::len).sum();
             work += (PASSES + named) * resources;
@@ -104,6 +104,14 @@ impl Master {
              {tasks} tasks, which is too much for one call: use several calls, or reduce the number of \
              separate reservations and volumes on the agent"
         ))
+    }
+
+    /// Estimates the work of scanning the resources of the agent's tasks and of the tasks that the call launches.
+    fn destroy_work(&self, agent: &Agent, accept: &call::Accept) -> usize {
+        let placed = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
+        let placed = placed.map(|task| task.resources.iter().count());
+        let launched = tasks_of(&accept.operations).map(|task| task.resources.len());
+        placed.chain(launched).map(|resources| resources.max(TASK_WORK)).sum()
     }
 }
 

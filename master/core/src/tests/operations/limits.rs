@@ -233,6 +233,23 @@ fn work_limit_counts_the_tasks_that_each_destroy_scans() {
 }
 
 #[test]
+fn work_limit_counts_the_shared_volumes_that_each_destroy_scans() {
+    let mut rig = Rig::new();
+    let volumes = Vec::from_iter((0..100).map(|number| shared(&number.to_string(), 1)));
+    let mut create_all = create(shared("0", 1));
+    create_all.create.get_or_insert_default().volumes.clone_from(&volumes);
+    let mut operations = vec![reserve("disk:300"), create_all];
+    operations.extend((0..100).map(|number| {
+        let mut task = task(&format!("t{number}"), &rig.agent, "cpus:0.01;mem:1");
+        task.resources.extend_from_slice(&volumes);
+        launch(task)
+    }));
+    rig.accept(operations);
+    rig.next_offer();
+    assert!(is_too_large(rig, vec![destroy(volume("v", 1)); 100]));
+}
+
+#[test]
 fn work_limit_counts_the_reservations_that_each_launch_scans() {
     let with_labels_in = |role: &str| {
         let mut resources = labelled("", 9000).reserve.expect("a RESERVE").resources;
