@@ -5,17 +5,13 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::AT_FDCWD;
 
-/// Returns the absolute path without symbolic links, like [`Path::canonicalize`], but refuses the magic links of
-/// procfs.
-///
-/// This function lets the kernel resolve the path in one call, which looks up each component once. `canonicalize` looks
-/// up the whole prefix again for each component, which takes seconds for a chain of links in a deep directory.
+use super::path_lookup::{Links, open_path};
+
+/// Returns the absolute path without symbolic links, like [`Path::canonicalize`], but refuses the links of procfs and
+/// limits the number of components.
 pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let file = openat2(AT_FDCWD, path, how)?;
+    let file = open_path(AT_FDCWD, path, Links::Anywhere)?;
     fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }

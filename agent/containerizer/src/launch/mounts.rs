@@ -130,7 +130,7 @@ impl Sources<'_> {
     fn device(&self, path: &str) -> Result<MountSource, BoxError> {
         // Resolve symbolic links once, and use the resolved path for both the check and the mount. A task could change
         // a link between two lookups.
-        let node = real_path(Path::new(path)).ok().filter(|node| is_in_device_directory(node));
+        let node = real_device_path(Path::new(path));
         let node = node.ok_or_else(|| format!("{path} is not a device in /dev"))?;
         let wanted = device_at(&node, Access::default())?;
         let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
@@ -149,6 +149,14 @@ impl Sources<'_> {
             self.shared.provisioner.volume_overlay(id, number, image, self.owner)?,
         ))
     }
+}
+
+/// Resolves the path of a device node. Refuses a link outside of `/dev`, where a task could make the lookup slow.
+fn real_device_path(path: &Path) -> Option<PathBuf> {
+    if !is_in_device_directory(path) {
+        return None;
+    }
+    real_path(path).ok().filter(|node| is_in_device_directory(node))
 }
 
 /// Returns the innermost persistent volume that contains a path of the sandbox, and the path in that volume.
@@ -184,5 +192,15 @@ mod tests {
         });
         let (volume, rest) = volume_at(&volumes, "data/logs/today").expect("in both volumes");
         assert_eq!((volume.container_path.as_str(), rest), ("data/logs", Path::new("today")));
+    }
+
+    #[test]
+    fn rejects_link_to_device_from_outside_of_dev() {
+        let directory = tempfile::tempdir().unwrap();
+        let (link, null) = (directory.path().join("link"), Path::new("/dev/null"));
+        std::os::unix::fs::symlink(null, &link).unwrap();
+
+        assert_eq!(real_device_path(null).as_deref(), Some(null));
+        assert_eq!(real_device_path(&link), None);
     }
 }

@@ -10,8 +10,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path};
 
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2};
+use nix::fcntl::{AtFlags, OFlag, open};
 use nix::sys::stat::{FileStat, Mode, SFlag, fstatat};
+
+use crate::host::path_lookup::{COMPONENTS_MAX, Links, open_path};
 
 /// Maximum number of entries in a listing, which is built in memory.
 pub(crate) const ENTRIES_MAX: usize = 20_000;
@@ -23,6 +25,10 @@ pub enum SandboxPathError {
     Missing,
     #[error("the path leads out of the sandbox")]
     Outside,
+    #[error(
+        "the path has more than {COMPONENTS_MAX} components, counting those of its symbolic links"
+    )]
+    TooLong,
     #[error("the path is {file_type}, and only regular files can be read", file_type = .0)]
     Kind(&'static str),
     #[error("the file is a hard link to a file of another user, and such links may not be read")]
@@ -39,7 +45,8 @@ impl From<Errno> for SandboxPathError {
     fn from(errno: Errno) -> Self {
         match errno {
             Errno::ENOENT | Errno::ENOTDIR => SandboxPathError::Missing,
-            Errno::EXDEV | Errno::ELOOP => SandboxPathError::Outside,
+            Errno::EXDEV => SandboxPathError::Outside,
+            Errno::ELOOP => SandboxPathError::TooLong,
             errno => SandboxPathError::Failed(errno.into()),
         }
     }
@@ -73,7 +80,16 @@ pub fn is_beneath(path: &str) -> bool {
 
 /// Opens a regular file below `directory`.
 pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, SandboxPathError> {
-    match find_beneath(directory, path)? {
+    open_file(directory, path, Links::Beneath)
+}
+
+/// Opens a regular file below `directory`, following only the given links.
+pub(super) fn open_file(
+    directory: impl AsFd,
+    path: &str,
+    links: Links,
+) -> Result<File, SandboxPathError> {
+    match find_beneath(directory, path, links)? {
         OpenEntry::File(file) => Ok(file),
         OpenEntry::Directory(_) => Err(SandboxPathError::Kind("a directory")),
     }
@@ -83,9 +99,9 @@ pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, SandboxPat
 pub(crate) fn find_beneath(
     directory: impl AsFd,
     path: &str,
+    links: Links,
 ) -> Result<OpenEntry, SandboxPathError> {
-    let path = if path.is_empty() { "." } else { path };
-    let found = File::from(resolve_beneath(&directory, Path::new(path))?);
+    let found = File::from(open_path(directory.as_fd(), Path::new(path), links)?);
     let facts = found.metadata()?;
     let kind = SFlag::from_bits_truncate(facts.mode() & SFlag::S_IFMT.bits());
     let directory_wanted = match kind {
@@ -112,18 +128,10 @@ pub(crate) fn find_beneath(
     })
 }
 
-/// Resolves a path below `directory` to an O_PATH descriptor.
-fn resolve_beneath(directory: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    openat2(directory, path, how)
-}
-
 /// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its target's metadata,
 /// unless the target is missing or outside the sandbox.
 pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, SandboxPathError> {
-    let OpenEntry::Directory(found) = find_beneath(&directory, path)? else {
+    let OpenEntry::Directory(found) = find_beneath(&directory, path, Links::Beneath)? else {
         return Err(SandboxPathError::NoDirectory);
     };
     let mut entries = Vec::new();
@@ -136,7 +144,7 @@ pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, Sand
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
         let Ok(mut facts) = fstatat(&found, name.as_os_str(), flags) else { continue };
         if facts.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits() {
-            let target = resolve_beneath(&directory, &Path::new(path).join(&name));
+            let target = open_path(directory.as_fd(), &Path::new(path).join(&name), Links::Beneath);
             facts = target.and_then(nix::sys::stat::fstat).unwrap_or(facts);
         }
         entries.push(Entry { name: name.to_string_lossy().into_owned(), facts });
@@ -217,5 +225,16 @@ mod tests {
         assert_eq!(kind("", "up"), SFlag::S_IFLNK);
         assert!(matches!(list_beneath(&directory, "up"), Err(SandboxPathError::Outside)));
         assert!(matches!(list_beneath(&directory, "file"), Err(SandboxPathError::NoDirectory)));
+    }
+
+    #[test]
+    fn rejects_link_with_too_many_components() {
+        let sandbox = tempfile::tempdir().expect("tempdir");
+        std::fs::create_dir(sandbox.path().join("a")).expect("directory");
+        std::fs::write(sandbox.path().join("file"), "").expect("write");
+        symlink(format!("{}file", "a/../".repeat(800)), sandbox.path().join("link")).expect("link");
+
+        let opened = open_beneath(File::open(sandbox.path()).expect("opens"), "link");
+        assert!(matches!(opened, Err(SandboxPathError::TooLong)), "{opened:?}");
     }
 }

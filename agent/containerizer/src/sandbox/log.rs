@@ -38,7 +38,8 @@ use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, open, openat, rename
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
-use super::beneath::open_beneath;
+use super::beneath::open_file;
+use crate::host::path_lookup::Links;
 
 /// Maximum number of rotated files per output file. The agent ignores files with a higher suffix, such as `stdout.101`.
 pub const PIECES_MAX: u32 = 100;
@@ -525,7 +526,7 @@ impl Log {
 
     /// Opens a rotated file. Returns `None` if the file is missing or was not created by rotation.
     fn piece_named(&self, name: &str) -> io::Result<Option<RotatedFile>> {
-        let Ok(file) = open_beneath(&self.directory, name) else { return Ok(None) };
+        let Ok(file) = open_file(&self.directory, name, Links::Never) else { return Ok(None) };
         let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };
         let Some((start, collapsed)) = parse_attribute(&value) else { return Ok(None) };
         let length = file.metadata()?.len();

@@ -2,14 +2,16 @@
 
 use std::fmt;
 use std::io;
+use std::os::fd::AsFd;
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
 use mezzo_agent_container::{MountSource, id_in_container, path_bytes};
 use mezzo_agent_sys::{FileAccess, with_file_access};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
+use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, fstat};
 
+use crate::host::path_lookup::{Links, open_path};
 use crate::host::real_path::real_path;
 
 /// Files and directories that tasks may mount, with everything below them. The default allows nothing.
@@ -81,7 +83,7 @@ impl AllowedHostPaths {
         let failed = |source| HostPathError::Open { path: path.to_owned(), source };
         // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
         // files that the user cannot see.
-        named.look_up(&named.path, path, user, ResolveFlag::empty()).map_err(failed)?;
+        named.look_up(&named.path, path, user, Links::Anywhere).map_err(failed)?;
         let real = real_path(path).map_err(failed)?;
         let entries =
             self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
@@ -101,8 +103,7 @@ impl AllowedHostPaths {
         if private.any(|private| real.starts_with(&private) || private.starts_with(&real)) {
             return Err(HostPathError::Private(path.to_owned()));
         }
-        let inode =
-            closest.look_up(top, &real, user, ResolveFlag::RESOLVE_NO_SYMLINKS).map_err(failed)?;
+        let inode = closest.look_up(top, &real, user, Links::Never).map_err(failed)?;
         Ok(HostPath { path: real, maps_ids: closest.maps_ids, inode })
     }
 }
@@ -116,7 +117,7 @@ impl Entry {
         top: &Path,
         path: &Path,
         user: FileAccess<'_>,
-        resolve: ResolveFlag,
+        links: Links,
     ) -> io::Result<u64> {
         let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
         let rest = path.strip_prefix(top).map_err(io::Error::other)?;
@@ -127,8 +128,7 @@ impl Entry {
         let on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
         let groups = Vec::from_iter(user.groups.iter().copied().map(on_mount));
         let user = FileAccess { uid: on_mount(user.uid), gid: on_mount(user.gid), groups: &groups };
-        let how = OpenHow::new().flags(flags).resolve(resolve);
-        let opened = with_file_access(user, || openat2(&top, rest, how))??;
+        let opened = with_file_access(user, || open_path(top.as_fd(), rest, links))??;
         Ok(fstat(&opened)?.st_ino)
     }
 }
@@ -267,5 +267,18 @@ mod tests {
         for name in ["data/c", "data/c/agent/keys"] {
             assert!(matches!(resolve(name, true), Err(HostPathError::Private(_))), "{name}");
         }
+    }
+
+    #[test]
+    fn rejects_link_with_too_many_components() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
+        fs::create_dir(directory.path().join("a")).unwrap();
+        symlink(format!("{}a", "a/../".repeat(800)), &link).unwrap();
+
+        let allowed: AllowedHostPaths = directory.path().to_str().unwrap().parse().unwrap();
+        let resolved = allowed.resolve(&link, true, &[], user(0));
+        assert!(matches!(resolved, Err(HostPathError::Open { .. })), "{resolved:?}");
+        real_path(&link).expect_err("the path of a device has the same limit");
     }
 }

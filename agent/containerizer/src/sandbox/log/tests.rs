@@ -283,3 +283,15 @@ fn continues_reading_after_truncation() {
     file.write_all(b"anew").expect("writes");
     assert_eq!(log.read(position, 100).expect("reads"), (position, Bytes::from("anew")));
 }
+
+/// One read opens up to a hundred rotated files, so following links would multiply the cost of a slow lookup.
+#[test]
+fn ignores_link_in_place_of_rotated_file() {
+    let fixture = Fixture::new(&std::env::temp_dir());
+    let log = fixture.log();
+    fixture.append().write_all(&lines(0..2000)).expect("writes");
+    assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 1);
+    std::os::unix::fs::symlink("stdout.1", fixture.path("stdout.2")).expect("links");
+
+    assert_eq!(log.pieces().expect("lists").len(), 1);
+}

@@ -1,0 +1,152 @@
+//! Looks up a path that a task controls, with a limit on the work.
+//!
+//! The kernel follows 40 symbolic links of 2000 components each, and checks the ACL of a directory at every component.
+//! A task can choose both the links and the ACL, so that one `open` takes many seconds and cannot be cancelled. This
+//! module therefore gives the kernel no links to follow, and counts the components.
+
+use std::ffi::OsString;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
+use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
+
+/// Maximum number of components to look up for one path, including those in the targets of symbolic links. Ordinary
+/// paths need less than a quarter of this.
+pub(crate) const COMPONENTS_MAX: usize = 128;
+
+/// The symbolic links that a lookup follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Links {
+    /// No links. The path must stay below the starting directory.
+    Never,
+    /// The links that stay below the starting directory, as with `RESOLVE_BENEATH`.
+    Beneath,
+    /// All links except those of procfs.
+    Anywhere,
+}
+
+/// Opens `path` with `O_PATH`. A relative path starts at `directory`.
+///
+/// # Errors
+/// Fails with `ELOOP` if the path needs more than [`COMPONENTS_MAX`] lookups or has a forbidden link, and with `EXDEV`
+/// if it leaves a directory that it must stay below.
+pub(crate) fn open_path(
+    directory: BorrowedFd<'_>,
+    path: &Path,
+    links: Links,
+) -> Result<OwnedFd, Errno> {
+    let mut components = Components::default();
+    components.prepend(path)?;
+    // The file that the lookup has reached, and its path without links.
+    let (mut current, mut reached) = (None::<OwnedFd>, PathBuf::from("."));
+    while let Some(name) = components.remaining.pop() {
+        if links != Links::Anywhere && name == ".." {
+            // Open the parent from the top, because the task may have moved the current directory meanwhile.
+            if reached == Path::new(".") {
+                return Err(Errno::EXDEV);
+            }
+            reached.pop();
+            components.count(reached.iter().count())?;
+            current = Some(open_without_links(directory, &reached, OFlag::O_DIRECTORY, links)?);
+            continue;
+        }
+        let parent = current.as_ref().map_or(directory, AsFd::as_fd);
+        // Without `O_DIRECTORY`, the kernel would not trigger an automount on the way.
+        let flags =
+            if components.remaining.is_empty() { OFlag::empty() } else { OFlag::O_DIRECTORY };
+        match open_without_links(parent, Path::new(&name), flags, links) {
+            Ok(opened) => {
+                current = Some(opened);
+                reached.push(name);
+            }
+            Err(Errno::ELOOP) if links != Links::Never && !is_procfs(parent) => {
+                // If the task has just replaced the link with a file, look the name up again.
+                let target = readlinkat(parent, name.as_os_str()).unwrap_or(name);
+                components.prepend(Path::new(&target))?;
+            }
+            Err(errno) => return Err(errno),
+        }
+    }
+    current.map_or_else(|| open_without_links(directory, Path::new("."), OFlag::empty(), links), Ok)
+}
+
+/// The components of a path during its lookup.
+#[derive(Default)]
+struct Components {
+    /// The components that have not been looked up yet, last first.
+    remaining: Vec<OsString>,
+    counted: usize,
+}
+
+impl Components {
+    fn prepend(&mut self, path: &Path) -> Result<(), Errno> {
+        self.count(path.iter().count())?;
+        self.remaining.extend(path.iter().rev().filter(|name| *name != ".").map(OsString::from));
+        Ok(())
+    }
+
+    fn count(&mut self, lookups: usize) -> Result<(), Errno> {
+        self.counted += lookups;
+        if self.counted > COMPONENTS_MAX { Err(Errno::ELOOP) } else { Ok(()) }
+    }
+}
+
+/// Fails with `ELOOP` at a link, or with `EACCES` if the sysctl `fs.protected_symlinks` forbids following the link.
+fn open_without_links(
+    directory: BorrowedFd<'_>,
+    path: &Path,
+    flags: OFlag,
+    links: Links,
+) -> Result<OwnedFd, Errno> {
+    let mut resolve = ResolveFlag::RESOLVE_NO_SYMLINKS;
+    resolve.set(ResolveFlag::RESOLVE_BENEATH, links != Links::Anywhere);
+    let how = OpenHow::new().flags(flags | OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(resolve);
+    openat2(directory, path, how)
+}
+
+fn is_procfs(directory: BorrowedFd<'_>) -> bool {
+    fstatfs(directory).is_ok_and(|facts| facts.filesystem_type() == PROC_SUPER_MAGIC)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::os::unix::fs::{MetadataExt, symlink};
+
+    use nix::sys::stat::fstat;
+
+    use super::*;
+
+    #[test]
+    fn follows_only_the_permitted_links() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        fs::create_dir_all(at("a/b")).unwrap();
+        fs::write(at("file"), "").unwrap();
+        symlink("./../../file", at("a/b/up")).unwrap();
+        symlink(at("file"), at("absolute")).unwrap();
+        symlink("/proc/self/root", at("magic")).unwrap();
+        symlink("loop", at("loop")).unwrap();
+        let directory = File::open(top.path()).unwrap();
+        let file = Ok(fs::metadata(at("file")).unwrap().ino());
+
+        for (path, links, expected) in [
+            ("./file", Links::Never, file),
+            ("a/b/up", Links::Never, Err(Errno::ELOOP)),
+            ("a/b/up", Links::Beneath, file),
+            ("a/b/up", Links::Anywhere, file),
+            ("file/..", Links::Beneath, Err(Errno::ENOTDIR)),
+            ("a/../..", Links::Beneath, Err(Errno::EXDEV)),
+            ("absolute", Links::Beneath, Err(Errno::EXDEV)),
+            ("absolute", Links::Anywhere, file),
+            ("magic", Links::Anywhere, Err(Errno::ELOOP)),
+            ("loop", Links::Anywhere, Err(Errno::ELOOP)),
+        ] {
+            let opened = open_path(directory.as_fd(), Path::new(path), links);
+            let inode = opened.and_then(fstat).map(|facts| facts.st_ino);
+            assert_eq!(inode, expected, "{path} with {links:?}");
+        }
+    }
+}
