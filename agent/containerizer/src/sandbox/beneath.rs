@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path};
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, open};
@@ -17,6 +18,9 @@ use crate::host::path_lookup::{COMPONENTS_MAX, Links, open_path};
 
 /// Maximum number of entries in a listing, which is built in memory.
 pub(crate) const ENTRIES_MAX: usize = 20_000;
+/// Time after which a listing stops following symbolic links. A task can make each link take milliseconds, and the
+/// listings of other callers wait meanwhile.
+const LINKS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Failure to open or list a path in a sandbox.
 #[derive(Debug, thiserror::Error)]
@@ -129,8 +133,16 @@ pub(crate) fn find_beneath(
 }
 
 /// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its target's metadata,
-/// unless the target is missing or outside the sandbox.
+/// unless the target is missing or outside the sandbox, or the listing has already taken a second.
 pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, SandboxPathError> {
+    list(directory, path, Instant::now() + LINKS_TIMEOUT)
+}
+
+fn list(
+    directory: impl AsFd,
+    path: &str,
+    links_deadline: Instant,
+) -> Result<Vec<Entry>, SandboxPathError> {
     let OpenEntry::Directory(found) = find_beneath(&directory, path, Links::Beneath)? else {
         return Err(SandboxPathError::NoDirectory);
     };
@@ -143,7 +155,9 @@ pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, Sand
         // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
         let Ok(mut facts) = fstatat(&found, name.as_os_str(), flags) else { continue };
-        if facts.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits() {
+        if facts.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits()
+            && Instant::now() < links_deadline
+        {
             let target = open_path(directory.as_fd(), &Path::new(path).join(&name), Links::Beneath);
             facts = target.and_then(nix::sys::stat::fstat).unwrap_or(facts);
         }
@@ -236,5 +250,15 @@ mod tests {
 
         let opened = open_beneath(File::open(sandbox.path()).expect("opens"), "link");
         assert!(matches!(opened, Err(SandboxPathError::TooLong)), "{opened:?}");
+    }
+
+    #[test]
+    fn listing_follows_no_links_after_deadline() {
+        let sandbox = tempfile::tempdir().expect("tempdir");
+        symlink(".", sandbox.path().join("link")).expect("link");
+
+        let directory = File::open(sandbox.path()).expect("opens");
+        let entries = list(directory, "", Instant::now()).expect("lists");
+        assert_eq!(entries[0].facts.st_mode & SFlag::S_IFMT.bits(), SFlag::S_IFLNK.bits());
     }
 }
