@@ -30,6 +30,9 @@ static LISTS: HeavyWork = HeavyWork::new();
 
 /// Maximum length of the path of a listed directory. Every entry of the listing repeats the path.
 const LISTED_PATH_BYTES_MAX: usize = 4096;
+/// Maximum total size of the copies of the path in one listing. JSON can take six bytes for each of these bytes. The
+/// limit allows the largest listing for a path of 800 bytes.
+const REPEATED_PATH_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
 const PIECE_BYTES: u64 = 16 * 4096;
@@ -64,6 +67,14 @@ impl Files {
         let list = move || -> Result<T, HttpError> {
             let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             let entries = list_beneath(open_run(&place.sandbox)?, &place.path)?;
+            if entries.len() * path.len() > REPEATED_PATH_BYTES_MAX {
+                return Err(HttpError::bad_request(format!(
+                    "The directory has {} entries, too many to list for a path of {} bytes: use a \
+                     shorter path.\n",
+                    entries.len(),
+                    path.len()
+                )));
+            }
             let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
             Ok(write(entries.into_iter().map(info).collect()))
@@ -411,6 +422,22 @@ mod tests {
         let (work, files) = sandbox();
         let caller = Caller::new(None, Default::default());
         for (agent_bytes, code) in [(10, None), (100_000, Some(StatusCode::BAD_REQUEST))] {
+            let path =
+                format!("{}/slaves/{}/{RUN}", work.path().display(), "x".repeat(agent_bytes));
+            let listed = files.list(&caller, &path, |infos| infos).await;
+            assert_eq!(listed.err().map(|refusal| refusal.code), code);
+        }
+    }
+
+    #[tokio::test]
+    async fn list_rejects_long_path_for_large_directory() {
+        let (work, files) = sandbox();
+        let run = work.path().join("slaves/S0").join(RUN);
+        for number in 0..5000 {
+            std::fs::write(run.join(number.to_string()), "").unwrap();
+        }
+        let caller = Caller::new(None, Default::default());
+        for (agent_bytes, code) in [(10, None), (3500, Some(StatusCode::BAD_REQUEST))] {
             let path =
                 format!("{}/slaves/{}/{RUN}", work.path().display(), "x".repeat(agent_bytes));
             let listed = files.list(&caller, &path, |infos| infos).await;
