@@ -76,6 +76,11 @@ pub enum ConstraintError {
          ASCII"
     )]
     UnicodeClasses,
+    #[error(
+        "predicate makes the framework's regular expressions too expensive to compile: use fewer \
+         or simpler expressions"
+    )]
+    CompileWork,
 }
 
 impl Constraints {
@@ -318,24 +323,35 @@ mod tests {
         assert!(matches!(read("a".repeat(20_000)), Err(ConstraintError::TooLong { .. })));
     }
 
+    /// Parses `count` constraints that each match the host name against `regex`.
+    fn repeated(regex: &str, count: usize) -> Result<(), ConstraintError> {
+        let predicate = Wire::TextMatches(predicate::TextMatches { regex: regex.to_owned() });
+        let selector = Selector::PseudoattributeType(PseudoattributeType::Hostname as i32);
+        let constraint = AttributeConstraint {
+            selector: SelectorMessage { selector: Some(selector) },
+            predicate: PredicateMessage { predicate: Some(predicate) },
+        };
+        let group = Group { attribute_constraints: vec![constraint; count] };
+        let message = RoleConstraints { groups: vec![group] };
+        Constraints::from_proto(&message, &mut ExpressionMemory::default())
+            .map(|_| ())
+            .map_err(|(_, _, error)| error)
+    }
+
+    #[test]
+    fn rejects_expressions_that_are_expensive_to_compile() {
+        // The DFA has about 25 states, and each stands for 800 states of the NFA.
+        let regex = "(?s)(?:.*){400}.{20}[13579BDFHJLNPRTVXZbdfhjlnprtvxz]";
+        assert_eq!(repeated(regex, 1), Ok(()));
+        assert_eq!(repeated(regex, 100), Err(ConstraintError::CompileWork));
+    }
+
     #[test]
     fn the_memory_of_all_expressions_is_limited() {
-        let read = |regex: &str, count: usize| {
-            let predicate = Wire::TextMatches(predicate::TextMatches { regex: regex.to_owned() });
-            let selector = Selector::PseudoattributeType(PseudoattributeType::Hostname as i32);
-            let constraint = AttributeConstraint {
-                selector: SelectorMessage { selector: Some(selector) },
-                predicate: PredicateMessage { predicate: Some(predicate) },
-            };
-            let group = Group { attribute_constraints: vec![constraint; count] };
-            let message = RoleConstraints { groups: vec![group] };
-            Constraints::from_proto(&message, &mut ExpressionMemory::default()).map(|_| ())
-        };
-        assert_eq!(read(r"node-[0-9]+\.example\.com", 300), Ok(()));
-        let refused = read(r"\w{300}", 300).unwrap_err();
+        assert_eq!(repeated(r"node-[0-9]+\.example\.com", 300), Ok(()));
         assert_eq!(
-            refused.2,
-            ConstraintError::Memory,
+            repeated(r"\w{300}", 300),
+            Err(ConstraintError::Memory),
             "each short pattern compiles to an automaton of several KB"
         );
     }

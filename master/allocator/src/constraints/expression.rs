@@ -1,4 +1,4 @@
-//! Regular expressions of constraints, with a limit for their memory.
+//! Regular expressions of constraints, with limits for their memory and for the work of compiling them.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -28,6 +28,11 @@ const CASE_FOLDING_WORK: usize = 64;
 /// Parsing this many bytes of a Unicode regular expression counts as one unit towards `UNICODE_WORK_MAX`.
 const BYTES_PER_WORK: usize = 64;
 
+/// Limit on the steps of compiling all regular expressions of one framework (see [`compile_steps`]). It is enough for
+/// thousands of host name patterns. The limits on memory do not bound this work, because a small DFA can come from a
+/// large NFA.
+const COMPILE_STEPS_MAX: usize = 64 << 20;
+
 /// Remaining memory budget for a framework's regular expressions, in bytes. The compiled size counts, because a short
 /// pattern can compile to a large automaton.
 #[derive(Debug)]
@@ -35,6 +40,8 @@ pub struct ExpressionMemory {
     bytes: usize,
     /// Remaining budget for the work of parsing Unicode regular expressions. It starts at `UNICODE_WORK_MAX`.
     unicode_work: usize,
+    /// Remaining budget for the work of compiling. It starts at `COMPILE_STEPS_MAX`.
+    compile_steps: usize,
 }
 
 impl ExpressionMemory {
@@ -49,7 +56,11 @@ impl ExpressionMemory {
 
 impl Default for ExpressionMemory {
     fn default() -> Self {
-        ExpressionMemory { bytes: Self::MAX, unicode_work: UNICODE_WORK_MAX }
+        ExpressionMemory {
+            bytes: Self::MAX,
+            unicode_work: UNICODE_WORK_MAX,
+            compile_steps: COMPILE_STEPS_MAX,
+        }
     }
 }
 
@@ -75,10 +86,12 @@ impl Expression {
         }
         let left = memory.unicode_work.checked_sub(unicode_work(text));
         memory.unicode_work = left.ok_or(ConstraintError::UnicodeClasses)?;
-        let automaton = build(text)
+        let (automaton, steps) = build(text)
             .map_err(|reason| ConstraintError::Expression { text: text.to_owned(), reason })?;
         let bytes = size_of_val(&automaton) + automaton.memory_usage();
         memory.bytes = memory.bytes.checked_sub(bytes).ok_or(ConstraintError::Memory)?;
+        let left = memory.compile_steps.checked_sub(steps);
+        memory.compile_steps = left.ok_or(ConstraintError::CompileWork)?;
         Ok(Expression { text: text.to_owned(), automaton: Arc::new(automaton) })
     }
 
@@ -116,7 +129,15 @@ fn may_set_flag(text: &str, flag: char) -> bool {
     })
 }
 
-fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
+/// Estimates the work of building `dfa` from `nfa`. Computing one transition of the DFA can visit every state of the
+/// NFA, so the estimate may be too high.
+fn compile_steps(nfa: &thompson::NFA, dfa: &dense::DFA<Vec<u32>>) -> usize {
+    let dfa_states = dfa.memory_usage() / (dfa.stride() * size_of::<u32>());
+    dfa_states * dfa.alphabet_len() * nfa.states().len()
+}
+
+/// Compiles an expression. Returns its DFA and the [`compile_steps`].
+fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), String> {
     const TOO_LARGE: &str = "the compiled expression takes too much memory";
     // If the pattern is all ASCII, turn Unicode mode off, because Unicode classes produce large DFAs. `\w` and `\d`
     // then match only ASCII, as they do in RE2, the regex library of Mesos.
@@ -136,5 +157,5 @@ fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
         .determinize_size_limit(Some(EXPRESSION_BYTES));
     let automaton = dense::Builder::new().configure(config).build_from_nfa(&nfa);
     let automaton = automaton.map_err(|_| TOO_LARGE)?;
-    Ok(automaton.to_sparse().map_err(|_| TOO_LARGE)?)
+    Ok((automaton.to_sparse().map_err(|_| TOO_LARGE)?, compile_steps(&nfa, &automaton)))
 }
