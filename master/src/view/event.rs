@@ -8,7 +8,7 @@ use mezzo_proto::v1::master::event::{
     AgentAdded, AgentRemoved, FrameworkAdded, FrameworkRemoved, FrameworkUpdated, TaskAdded,
     TaskUpdated, Type,
 };
-use mezzo_proto::{json, recordio, v1};
+use mezzo_proto::{json, memory_of, recordio, v1};
 use mezzo_types::AgentId;
 use prost::Message;
 
@@ -17,6 +17,10 @@ use super::framework::FrameworkFacts;
 use super::task::TaskEntry;
 use super::visibility::Viewer;
 use crate::api::Encoding;
+
+/// Size of the data of a typical event, in bytes. The limits on the number of events bound the memory of such events,
+/// so only the bytes beyond this size count towards the limits on memory.
+const ORDINARY_BYTES: usize = 1024;
 
 /// Data of an event. It is cheap to record, because encoding happens outside the leader loop.
 #[derive(Debug)]
@@ -39,18 +43,38 @@ pub(super) enum EventData {
     FrameworkRemoved(Arc<FrameworkFacts>),
 }
 
+impl EventData {
+    /// Estimates the memory that the event keeps in use after the view has changed again, in bytes.
+    fn bytes(&self) -> usize {
+        match self {
+            EventData::TaskAdded { task, .. } => task.size(),
+            EventData::TaskUpdated { status, .. } => status.encoded_len(),
+            EventData::AgentAdded(agent) => memory_of(&agent.facts.info),
+            EventData::AgentRemoved(_) => 0,
+            EventData::FrameworkAdded(facts)
+            | EventData::FrameworkUpdated(facts)
+            | EventData::FrameworkRemoved(facts) => {
+                memory_of(&facts.info) + memory_of(&*facts.offer_constraints)
+            }
+        }
+    }
+}
+
 /// An operator API event and its cached encodings: one RecordIO record in protobuf and one in JSON. Each record is
 /// encoded on first use.
 #[derive(Debug)]
 pub(crate) struct EventCell {
     event_data: EventData,
+    /// Memory of `event_data` beyond [`ORDINARY_BYTES`].
+    pub(super) excess_bytes: usize,
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
 }
 
 impl EventCell {
     pub(super) fn new(event_data: EventData) -> EventCell {
-        EventCell { event_data, protobuf: OnceLock::new(), json: OnceLock::new() }
+        let excess_bytes = event_data.bytes().saturating_sub(ORDINARY_BYTES);
+        EventCell { event_data, excess_bytes, protobuf: OnceLock::new(), json: OnceLock::new() }
     }
 
     /// Returns the event as a RecordIO record, for subscribers that may see everything. The record is encoded on first

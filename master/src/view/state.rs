@@ -27,6 +27,10 @@ use super::role::Roles;
 /// subscribers are disconnected to bound the memory.
 const EVENTS_MAX: usize = 1 << 19;
 
+/// Maximum memory of large unpublished events, in bytes. A framework can cause such events faster than the master
+/// encodes them. At the limit, all subscribers are disconnected.
+const EVENTS_BYTES_MAX: usize = 256 << 20;
+
 /// Limits on the history of completed frameworks and tasks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HistoryLimits {
@@ -76,6 +80,8 @@ pub(super) struct State {
     /// Unpublished events. `last_event` is the sequence number of the newest.
     pub(super) events: Vec<Arc<EventCell>>,
     pub(super) last_event: u64,
+    /// Sum of [`EventCell::excess_bytes`] over `events`.
+    events_bytes: usize,
 }
 
 /// Agents, grouped by state.
@@ -212,11 +218,19 @@ impl State {
             return;
         }
         self.last_event += 1;
-        if self.events.len() >= EVENTS_MAX {
+        if self.events.len() >= EVENTS_MAX || self.events_bytes >= EVENTS_BYTES_MAX {
             // Drop the unpublished events. Subscribers notice the gap in the sequence numbers and are disconnected.
-            self.events.clear();
+            self.take_events();
         }
-        self.events.push(Arc::new(EventCell::new(event_data)));
+        let cell = EventCell::new(event_data);
+        self.events_bytes += cell.excess_bytes;
+        self.events.push(Arc::new(cell));
+    }
+
+    /// Removes and returns the unpublished events.
+    pub(super) fn take_events(&mut self) -> Vec<Arc<EventCell>> {
+        self.events_bytes = 0;
+        std::mem::take(&mut self.events)
     }
 
     fn framework_mut(&mut self, id: &FrameworkId) -> Option<&mut FrameworkEntry> {

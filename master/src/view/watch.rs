@@ -99,7 +99,7 @@ struct Batch {
     /// Sequence number of the first event.
     first: u64,
     cells: Vec<Arc<EventCell>>,
-    /// Total size of the events in all encodings that subscribers use.
+    /// Total size of the events in all encodings that subscribers use, plus the data of large events.
     bytes: usize,
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
@@ -205,32 +205,28 @@ impl View {
     pub(super) async fn pass(&self) {
         let (cells, end) = {
             let mut state = self.lock();
-            (std::mem::take(&mut state.events), state.last_event + 1)
+            (state.take_events(), state.last_event + 1)
         };
         // Look up which encodings the subscribers use only after taking the events. A subscriber that registers after
         // this point starts from a snapshot that includes these events, so it does not need them in its encoding.
         let encodings = self.hub.encodings();
         let mut first = end - cells.len() as u64;
-        let mut rest = cells.as_slice();
-        while !rest.is_empty() {
-            // Take events for the next batch until it reaches the limit on count or size. The size of an event is the
-            // total length of its encodings, which all stay in memory; the size also counts against `KEPT_BYTES`.
-            let (mut count, mut bytes) = (0, 0);
-            while count < rest.len().min(BATCH_EVENTS) && bytes < TAKEN_BYTES {
+        // Move the events into their batches, so that an event is freed as soon as its batch leaves the buffer.
+        let mut rest = cells.into_iter();
+        while !rest.as_slice().is_empty() {
+            // Take events for the next batch until it reaches the limit on count or size. The size of an event covers
+            // its data and its encodings, which all stay in memory; the size also counts against `KEPT_BYTES`.
+            let (mut cells, mut bytes) = (Vec::new(), 0);
+            while cells.len() < BATCH_EVENTS && bytes < TAKEN_BYTES {
+                let Some(cell) = rest.next() else { break };
+                bytes += cell.excess_bytes;
                 for encoding in &encodings {
-                    bytes += rest[count].record(*encoding).len();
+                    bytes += cell.record(*encoding).len();
                 }
-                count += 1;
+                cells.push(cell);
             }
-            let (cells, later) = rest.split_at(count);
-            rest = later;
-            let batch = Batch {
-                first,
-                cells: cells.to_vec(),
-                bytes,
-                protobuf: OnceLock::new(),
-                json: OnceLock::new(),
-            };
+            let batch =
+                Batch { first, cells, bytes, protobuf: OnceLock::new(), json: OnceLock::new() };
             first = batch.end();
             self.hub.keep(batch);
             tokio::task::yield_now().await;
@@ -442,7 +438,7 @@ impl Drop for Watch {
         if listeners.is_empty() {
             let mut state = self.view.lock();
             state.watched = false;
-            state.events = Vec::new();
+            state.take_events();
         }
     }
 }

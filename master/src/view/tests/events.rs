@@ -7,6 +7,8 @@ use mezzo_authorization::Acls;
 use mezzo_proto::recordio::Decoder;
 use mezzo_proto::v1::master::Event;
 use mezzo_proto::v1::master::event::Type;
+use mezzo_proto::v1::scheduler::OfferConstraints;
+use mezzo_proto::v1::scheduler::offer_constraints::RoleConstraints;
 
 use super::*;
 use crate::access::callers::{caller_by, unrestricted};
@@ -311,4 +313,42 @@ async fn json_subscriber_takes_events_by_their_json_size() {
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
+}
+
+/// Causes `count` events about a framework that has 1 MiB of offer constraints.
+fn update_large_framework(view: &View, count: usize) {
+    let role_constraints = [("x".repeat(1 << 20), RoleConstraints::default())].into();
+    let large = Arc::new(OfferConstraints { role_constraints });
+    for number in 0..count {
+        let mut change = framework("f");
+        if let ViewChange::Framework { offer_constraints, active, .. } = &mut change {
+            *offer_constraints = Arc::clone(&large);
+            *active = number.is_multiple_of(2);
+        }
+        view.apply(change);
+    }
+}
+
+#[tokio::test]
+async fn drops_unpublished_events_above_memory_limit() {
+    let view = View::default();
+    let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
+    update_large_framework(&view, 270);
+    assert!(view.lock().events.len() < 270);
+    view.pass().await;
+    assert_eq!(watch.records().await, Err(CloseReason::Slow { behind: 270 }));
+}
+
+#[tokio::test]
+async fn frees_old_events_while_publishing_backlog() {
+    let view = View::default();
+    let _watch = view.watch(&unrestricted(), Encoding::Protobuf);
+    update_large_framework(&view, 60);
+    let oldest = Arc::downgrade(&view.lock().events[0]);
+    // Each poll publishes one event. The data and the encodings of 50 events exceed the buffer.
+    let mut pass = Box::pin(view.pass());
+    for _ in 0..50 {
+        assert!(futures::poll!(&mut pass).is_pending());
+    }
+    assert_eq!(oldest.strong_count(), 0);
 }
