@@ -115,8 +115,9 @@ impl Files {
         path: &str,
         work: impl FnOnce(SandboxPath, Files) -> Result<T, SandboxPathError> + Send + 'static,
     ) -> Result<T, HttpError> {
+        let threads = self.threads.of(caller);
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
-        let done = tokio::task::spawn_blocking(move || -> Result<T, HttpError> {
+        let done = threads.run(move || -> Result<T, HttpError> {
             let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             Ok(work(place, files)?)
         });
@@ -223,10 +224,10 @@ async fn download(
         Ok((source, span))
     });
     let (source, span) = opened.await?;
-    let source = Arc::new(source);
+    let (source, threads) = (Arc::new(source), files.threads.of(caller));
     // Read each chunk only when the connection is ready for it, so that nothing is buffered for a slow client.
     let chunks = futures::stream::try_unfold((span.held, open), move |(position, open)| {
-        let source = Arc::clone(&source);
+        let (source, threads) = (Arc::clone(&source), threads.clone());
         let read = move || {
             let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
             let (at, data) = source.read(position, left.min(CHUNK_BYTES))?;
@@ -241,7 +242,7 @@ async fn download(
             if position >= span.end {
                 return io::Result::Ok(None);
             }
-            let data = tokio::task::spawn_blocking(read).await.map_err(io::Error::other)??;
+            let data = threads.run(read).await.map_err(io::Error::other)??;
             let position = position + data.len() as u64;
             Ok(Some((data, (position, open))))
         }

@@ -22,6 +22,7 @@ use nix::sys::stat::Mode;
 use tokio::sync::watch;
 
 use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
+use super::read_threads::{PrincipalThreads, ReadThreads};
 use super::source::Source;
 use crate::view::{TaskLocation, View};
 
@@ -70,6 +71,7 @@ pub(crate) struct Files {
     pub(super) work_dir: Arc<Path>,
     pub(super) locks: LogLocks,
     pub(super) open: OpenFiles,
+    pub(super) threads: ReadThreads,
     changes: Changes,
 }
 
@@ -81,7 +83,8 @@ impl Files {
         locks: LogLocks,
         open: OpenFiles,
     ) -> io::Result<Self> {
-        Ok(Files { view, work_dir: work_dir.into(), locks, open, changes: Changes::start()? })
+        let (threads, changes) = (ReadThreads::new(), Changes::start()?);
+        Ok(Files { view, work_dir: work_dir.into(), locks, open, threads, changes })
     }
 
     /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.
@@ -130,7 +133,8 @@ impl Files {
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let (path, locks) = (request.path.clone(), self.locks.clone());
         let positions = request.follow || request.with_rotated;
-        let opened = tokio::task::spawn_blocking(move || {
+        let threads = self.threads.of(caller);
+        let opened = threads.run(move || {
             let source = Source::open(open_run(&directory)?, &path, locks)?;
             let span = source.span()?;
             Ok((source, span))
@@ -166,6 +170,7 @@ impl Files {
             until: if request.follow { u64::MAX } else { span.end },
             followed,
             is_over: false,
+            threads,
             _place: place,
         })
     }
@@ -264,6 +269,7 @@ pub(crate) struct Reader {
     until: u64,
     followed: Option<FollowState>,
     is_over: bool,
+    threads: PrincipalThreads,
     _place: OpenFile,
 }
 
@@ -324,8 +330,7 @@ impl Reader {
             let left = usize::try_from(until.saturating_sub(position)).unwrap_or(usize::MAX);
             source.read(position, left.min(CHUNK_BYTES))
         };
-        let (position, data) =
-            tokio::task::spawn_blocking(read).await.map_err(io::Error::other)??;
+        let (position, data) = self.threads.run(read).await.map_err(io::Error::other)??;
         self.position = position + data.len() as u64;
         let offset = position.saturating_sub(self.base);
         Ok((!data.is_empty()).then_some(FileChunk { offset, data }))

@@ -14,6 +14,7 @@ mod mime;
 mod open_files;
 mod operator;
 mod operator_grpc;
+mod read_threads;
 mod routes;
 mod source;
 mod state;
