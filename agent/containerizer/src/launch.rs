@@ -27,8 +27,8 @@ use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
 use mezzo_agent_launcher::LauncherClient;
-use mezzo_types::ContainerRequest;
-use tokio::sync::Semaphore;
+use mezzo_types::{ContainerRequest, FrameworkId};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::task::{self, JoinError};
 use tokio_util::sync::CancellationToken;
 
@@ -68,6 +68,23 @@ impl Default for LaunchLimits {
             per_framework: FrameworkPermits::new(LAUNCHES_AT_ONCE),
             fetches: FetchSlots::default(),
         }
+    }
+}
+
+impl LaunchLimits {
+    /// Waits for the permits that a launch needs for a blocking step.
+    ///
+    /// A launch with volumes takes no permit of the `total` semaphore. Such a launch looks up paths and changes owners
+    /// in directories that running tasks can keep locked for hours, which must not delay other principals.
+    pub(crate) async fn acquire(
+        &self,
+        framework: &FrameworkId,
+        principal: &str,
+        has_volumes: bool,
+    ) -> (Option<[OwnedSemaphorePermit; 2]>, Option<SemaphorePermit<'_>>) {
+        // Acquiring cannot fail, because the semaphores are never closed.
+        let own = self.per_framework.acquire(framework, principal).await.ok();
+        (own, if has_volumes { None } else { self.total.acquire().await.ok() })
     }
 }
 
@@ -138,10 +155,9 @@ pub(crate) async fn launch(
         prepared = Some(task::spawn_blocking(prepare).await??);
     }
 
-    let permits = || async {
-        let own = limits.per_framework.acquire(&spec.framework_id, spec.framework.principal());
-        (own.await, limits.total.acquire().await)
-    };
+    let has_volumes = !launch.request.volumes.is_empty()
+        || spec.resources.iter().any(|resource| resource.persistence_id().is_some());
+    let permits = || limits.acquire(&spec.framework_id, spec.framework.principal(), has_volumes);
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
         let mut provisioning = ProvisionJob::start(&shared, &spec.container_id, &launch);
@@ -158,4 +174,21 @@ pub(crate) async fn launch(
             .await?
     };
     blocking::run_limited(start, permits).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn launches_with_volumes_delay_only_their_framework() {
+        let limits = LaunchLimits::default();
+        let (blocked, other) = (FrameworkId::from("blocked"), FrameworkId::from("other"));
+        let acquire = || limits.acquire(&blocked, "blocked", true).now_or_never();
+        let held = Vec::from_iter((0..=LAUNCHES_AT_ONCE).map_while(|_| acquire()));
+        assert_eq!(held.len(), LAUNCHES_AT_ONCE);
+        assert!(limits.acquire(&other, "other", false).now_or_never().is_some());
+    }
 }

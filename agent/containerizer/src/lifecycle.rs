@@ -208,7 +208,20 @@ impl ContainerTask {
 
     async fn update(&mut self, update: Update) {
         let grant = update.grant;
-        let applied = blocking::run(update.apply(Arc::clone(&self.shared), self.id.clone())).await;
+        let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
+        let principal = self.container().map(|of| of.principal.clone()).unwrap_or_default();
+        let limits = &self.shared.launch_limits;
+        // Linking volumes waits for as long as the executor keeps its sandbox locked. Limit these threads like those of
+        // launches.
+        let permits = || async {
+            if has_volumes {
+                Some(limits.acquire(&framework, &principal, true).await)
+            } else {
+                None
+            }
+        };
+        let apply = update.apply(Arc::clone(&self.shared), self.id.clone());
+        let applied = blocking::run_limited(apply, permits).await;
         let result =
             applied.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
         if let Err(error) = &result {
