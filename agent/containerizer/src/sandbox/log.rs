@@ -24,6 +24,8 @@
 //! | exists | hole | the draft is the only copy: it becomes `.1` |
 //! | – | hole of `.1`'s length | collapsed, if the file system can |
 
+mod locks;
+
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -40,15 +42,15 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_file;
 use crate::host::path_lookup::Links;
+use locks::LogLock;
+
+pub use locks::LogLocks;
 
 /// Maximum number of rotated files per output file. The agent ignores files with a higher suffix, such as `stdout.101`.
 pub const PIECES_MAX: u32 = 100;
 /// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole output. Only root
 /// can change the attribute, so tasks cannot forge it.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
-/// Size of the pool of locks that keep readers out of an output file during the final step of its rotation. All output
-/// files share the pool; a file's inode number selects its lock.
-const LOCKS: usize = 64;
 
 /// Rotation limits for an output file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,24 +98,6 @@ impl Method {
     }
 }
 
-/// Locks that block readers of an output file while rotation removes the start of that file, which changes the offsets
-/// of the remaining bytes.
-#[derive(Clone, Debug)]
-pub struct LogLocks(Arc<[RwLock<()>; LOCKS]>);
-
-impl Default for LogLocks {
-    fn default() -> Self {
-        LogLocks(Arc::new(std::array::from_fn(|_| RwLock::new(()))))
-    }
-}
-
-impl LogLocks {
-    fn of(&self, inode: u64) -> &RwLock<()> {
-        let index = usize::try_from(inode % LOCKS as u64).unwrap_or(0);
-        &self.0[index]
-    }
-}
-
 /// The part of a task's output that can still be read. Each field is a position: a number of bytes from the task's
 /// first write, regardless of rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,9 +115,8 @@ pub struct Span {
 pub struct Log {
     directory: OwnedFd,
     file: File,
-    inode: u64,
     name: String,
-    locks: LogLocks,
+    lock: Arc<LogLock>,
 }
 
 /// A rotated file, such as `stdout.1`, with the values of its extended attribute.
@@ -223,13 +206,13 @@ impl Log {
         let again = format!("/proc/self/fd/{}", found.as_raw_fd());
         let flags = OFlag::O_RDWR | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
         let file = File::from(open(again.as_str(), flags, Mode::empty())?);
-        Ok(Log { directory, inode: facts.ino(), file, name: name.to_owned(), locks })
+        Ok(Log { directory, file, name: name.to_owned(), lock: locks.of(facts.ino()) })
     }
 
     /// Wraps an already opened output file for reading.
     pub fn reader(directory: OwnedFd, file: File, name: &str, locks: LogLocks) -> io::Result<Log> {
         let inode = file.metadata()?.ino();
-        Ok(Log { directory, file, inode, name: name.to_owned(), locks })
+        Ok(Log { directory, file, name: name.to_owned(), lock: locks.of(inode) })
     }
 
     pub fn file(&self) -> &File {
@@ -534,7 +517,7 @@ impl Log {
     }
 
     fn lock(&self) -> &RwLock<()> {
-        self.locks.of(self.inode)
+        &self.lock.offsets
     }
 
     fn piece_name(&self, number: u32) -> String {

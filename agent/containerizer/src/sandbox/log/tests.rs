@@ -207,7 +207,7 @@ fn does_not_follow_links_planted_by_task() {
     std::fs::remove_file(fixture.path("stdout")).expect("removes");
     std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
-    let inode = Some(log.inode);
+    let inode = Some(log.file().metadata().expect("facts").ino());
     Log::open(fixture.directory(), "stdout", inode, LogLocks::default())
         .expect_err("a different inode should fail");
 }

@@ -1,0 +1,61 @@
+//! Locks that block the readers of an output file while rotation removes the start of that file, which changes the
+//! offsets of the remaining bytes.
+//!
+//! Each file has its own lock, because the holder makes system calls that the file's task can delay for hours.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+
+/// The locks of all open output files, by inode number. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct LogLocks(Arc<Mutex<BTreeMap<u64, Weak<LogLock>>>>);
+
+/// The lock of one output file. Dropping it removes its entry from [`LogLocks`].
+#[derive(Debug)]
+pub(crate) struct LogLock {
+    pub(crate) offsets: RwLock<()>,
+    inode: u64,
+    locks: LogLocks,
+}
+
+impl LogLocks {
+    pub(crate) fn of(&self, inode: u64) -> Arc<LogLock> {
+        let mut by_inode = self.by_inode();
+        by_inode.get(&inode).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let lock = Arc::new(LogLock { offsets: RwLock::new(()), inode, locks: self.clone() });
+            by_inode.insert(inode, Arc::downgrade(&lock));
+            lock
+        })
+    }
+
+    fn by_inode(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<LogLock>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for LogLock {
+    fn drop(&mut self) {
+        let mut by_inode = self.locks.by_inode();
+        // Another thread may already have replaced the entry with a new lock.
+        if by_inode.get(&self.inode).is_some_and(|lock| lock.strong_count() == 0) {
+            by_inode.remove(&self.inode);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_blocks_only_readers_of_the_same_file() {
+        let locks = LogLocks::default();
+        let lock = locks.of(0);
+        let guard = lock.offsets.write().unwrap();
+        let is_readable = |inode: &u64| locks.of(*inode).offsets.try_read().is_ok();
+        assert_eq!(Vec::from_iter((0..1000).filter(|inode| !is_readable(inode))), [0]);
+        drop(guard);
+        drop(lock);
+        assert!(locks.by_inode().is_empty());
+    }
+}
