@@ -2,21 +2,26 @@
 //!
 //! A one-shot inotify watch reports a write. One second later the file's size is checked and the watch is re-armed. So
 //! a quiet task costs nothing, and a busy task costs one check per second.
+//!
+//! A task can delay system calls on its files for hours, for example by keeping the inode lock busy with large writes.
+//! All such calls therefore run on threads of their own, and the work on other files continues after a timeout.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use mezzo_types::ContainerId;
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::changes::AsyncInotify;
 use super::log::{Log, LogLimits, LogLocks, Method};
@@ -25,6 +30,10 @@ use super::log::{Log, LogLimits, LogLocks, Method};
 const CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent rotations, to leave disk bandwidth to tasks.
 const ROTATIONS_AT_ONCE: usize = 2;
+/// Time after which a rotation no longer counts towards [`ROTATIONS_AT_ONCE`]. A rotation normally takes a second.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which size checks, or the recovery of containers, continue without waiting for the current file.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 
@@ -58,6 +67,8 @@ struct State {
     armed: BTreeMap<WatchDescriptor, u64>,
     watches: BTreeMap<u64, WatchDescriptor>,
     due: BTreeSet<u64>,
+    /// Files that the current round of size checks has not reached yet.
+    unchecked: VecDeque<u64>,
 }
 
 /// A watched output file. It is not kept open, because there may be thousands.
@@ -66,6 +77,7 @@ struct WatchedFile {
     sandbox: PathBuf,
     name: &'static str,
     inode: u64,
+    /// True while the file is measured or rotated, or waits for its rotation.
     rotating: AtomicBool,
     /// True if the last attempt to rotate or watch this file failed. Further failures are not logged until a rotation
     /// succeeds.
@@ -118,6 +130,7 @@ impl Rotation {
         if rotator.method.is_none() {
             return;
         }
+        rotator.state().of.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
                 Ok(facts) => rotator.take(container, sandbox, name, facts.st_ino),
@@ -131,28 +144,14 @@ impl Rotation {
         }
     }
 
-    /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks.
+    /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks for at most
+    /// [`CHECK_TIMEOUT`].
     pub(crate) fn watch_again(&self, container: &ContainerId, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
-        for name in OUTPUTS {
-            let opened = rotator.open(sandbox, name, None).and_then(|log| {
-                log.recover(method)?;
-                Ok(log.file().metadata()?.ino())
-            });
-            match opened {
-                Ok(inode) => rotator.take(container, sandbox, name, inode),
-                // The launch failed before it created the output files.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(
-                        %container, name, %error,
-                        "could not resume the rotation of a task's log file; the file will not be \
-                         rotated"
-                    );
-                }
-            }
-        }
+        rotator.state().of.entry(container.clone()).or_default();
+        let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
+        run_detached(CHECK_TIMEOUT, move || rotator.recover(&id, &sandbox, method));
     }
 
     /// Stops watching the output of an ended container.
@@ -177,6 +176,19 @@ impl Drop for Shared {
     }
 }
 
+impl State {
+    fn is_idle(&self) -> bool {
+        self.due.is_empty() && self.unchecked.is_empty()
+    }
+
+    /// Starts a round of size checks, unless the previous round is unfinished.
+    fn start_round(&mut self) {
+        if self.unchecked.is_empty() {
+            self.unchecked.extend(std::mem::take(&mut self.due));
+        }
+    }
+}
+
 impl Rotator {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -184,6 +196,27 @@ impl Rotator {
 
     fn open(&self, sandbox: &Path, name: &str, inode: Option<u64>) -> io::Result<Log> {
         Log::open(File::open(sandbox)?.into(), name, inode, self.locks.clone())
+    }
+
+    fn recover(&self, container: &ContainerId, sandbox: &Path, method: Method) {
+        for name in OUTPUTS {
+            let opened = self.open(sandbox, name, None).and_then(|log| {
+                log.recover(method)?;
+                Ok(log.file().metadata()?.ino())
+            });
+            match opened {
+                Ok(inode) => self.take(container, sandbox, name, inode),
+                // The launch failed before it created the output files.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::warn!(
+                        %container, name, %error,
+                        "could not resume the rotation of a task's log file; the file will not be \
+                         rotated"
+                    );
+                }
+            }
+        }
     }
 
     fn take(&self, container: &ContainerId, sandbox: &Path, name: &'static str, inode: u64) {
@@ -198,8 +231,10 @@ impl Rotator {
         let mut state = self.state();
         let key = state.next;
         state.next += 1;
+        // The container may have ended while its recovery was delayed.
+        let Some(keys) = state.of.get_mut(container) else { return };
+        keys.push(key);
         state.logs.insert(key, Arc::new(watched));
-        state.of.entry(container.clone()).or_default().push(key);
         // Schedule a size check right away, because the file may already exceed its limit. The size check also adds the
         // file's inotify watch.
         state.due.insert(key);
@@ -209,7 +244,7 @@ impl Rotator {
 
     async fn keep(self: Arc<Self>) {
         loop {
-            let nothing_due = self.state().due.is_empty();
+            let nothing_due = self.state().is_idle();
             tokio::select! {
                 // Cancel-safe: events stay in the kernel until they are read.
                 events = self.notices.next(), if nothing_due => match events {
@@ -224,13 +259,11 @@ impl Rotator {
                 () = tokio::time::sleep(CHECK_DELAY), if !nothing_due => {
                     let events = self.notices.now().unwrap_or_default();
                     self.note(&events);
-                    let this = Arc::clone(&self);
-                    // Use a blocking thread, because the check makes a few system calls for each file that was written
-                    // to.
-                    let over = tokio::task::spawn_blocking(move || this.check_due());
-                    for (key, watched) in over.await.unwrap_or_default() {
-                        tokio::spawn(Arc::clone(&self).rotate(key, watched));
-                    }
+                    self.state().start_round();
+                    let (this, runtime) = (Arc::clone(&self), Handle::current());
+                    let check = move || this.check_due(&runtime);
+                    // If the checks do not finish, the next iteration continues with the remaining files.
+                    let _ = spawn_blocking(move || run_detached(CHECK_TIMEOUT, check)).await;
                 }
             }
         }
@@ -251,12 +284,10 @@ impl Rotator {
         }
     }
 
-    /// Re-arms the inotify watches of the files that need a size check, and returns the files that exceed the size
-    /// limit.
-    fn check_due(&self) -> Vec<(u64, Arc<WatchedFile>)> {
-        let due = std::mem::take(&mut self.state().due);
-        let mut over = Vec::new();
-        for key in due {
+    /// Re-arms the inotify watches of the files that need a size check, and starts rotating the files that exceed the
+    /// size limit.
+    fn check_due(self: &Arc<Self>, runtime: &Handle) {
+        for key in std::iter::from_fn(|| self.state().unchecked.pop_front()) {
             let Some(watched) = self.state().logs.get(&key).cloned() else { continue };
             let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
                 Ok(log) => log,
@@ -289,24 +320,35 @@ impl Rotator {
                          fs.inotify.max_user_watches",
                     );
                     self.state().due.insert(key);
+                    self.due.notify_one();
                 }
             }
-            if log.is_over(self.limits) && !watched.rotating.swap(true, Ordering::AcqRel) {
-                over.push((key, watched));
+            if watched.rotating.swap(true, Ordering::AcqRel) {
+                continue;
+            }
+            if log.is_over(self.limits) {
+                runtime.spawn(Arc::clone(self).rotate_in_turn(key, watched));
+            } else {
+                watched.rotating.store(false, Ordering::Release);
             }
         }
-        over
     }
 
-    async fn rotate(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
+    async fn rotate_in_turn(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         // The semaphore is never closed.
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
-        let (this, copied) = (Arc::clone(&self), Arc::clone(&watched));
-        let rotated = tokio::task::spawn_blocking(move || {
-            let log = this.open(&copied.sandbox, copied.name, Some(copied.inode))?;
-            this.method.map_or(Ok(0), |method| log.rotate(this.limits, method))
-        });
-        let again = match rotated.await.map_err(io::Error::other).and_then(|rotated| rotated) {
+        let file = Arc::clone(&watched);
+        let rotate = move || self.rotate(key, &file);
+        if !spawn_blocking(move || run_detached(ROTATION_TIMEOUT, rotate)).await.unwrap_or(false) {
+            watched.rotating.store(false, Ordering::Release);
+        }
+    }
+
+    fn rotate(&self, key: u64, watched: &WatchedFile) {
+        let rotated = self
+            .open(&watched.sandbox, watched.name, Some(watched.inode))
+            .and_then(|log| self.method.map_or(Ok(0), |method| log.rotate(self.limits, method)));
+        let again = match rotated {
             Ok(times) => {
                 watched.failed.store(false, Ordering::Release);
                 tracing::debug!(container = %watched.container, times, "rotated a task's log file");
@@ -341,3 +383,23 @@ impl WatchedFile {
         }
     }
 }
+
+/// Runs `work` on a new thread, and waits for at most `timeout`. Returns whether the thread has started.
+///
+/// The thread is not one of the runtime's blocking threads, which launches need and the agent's exit waits for.
+fn run_detached(timeout: Duration, work: impl FnOnce() + Send + 'static) -> bool {
+    let (running, ended) = mpsc::sync_channel::<()>(0);
+    let spawned = thread::Builder::new().name("log-rotation".to_owned()).spawn(move || {
+        let _running = running;
+        work();
+    });
+    if let Err(error) = &spawned {
+        tracing::warn!(%error, "could not start a thread for log rotation");
+    }
+    // Dropping `running` ends the wait.
+    let _ = ended.recv_timeout(timeout);
+    spawned.is_ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,45 @@
+use std::fs;
+use std::time::Instant;
+
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use super::*;
+
+const LIMITS: LogLimits = LogLimits { max_bytes: 16 << 10, pieces: 3 };
+
+/// Returns a sandbox with its output files, which both exceed the size limit.
+fn full_sandbox() -> (TempDir, [File; 2]) {
+    let sandbox = tempfile::tempdir().unwrap();
+    let outputs = OUTPUTS.map(|name| {
+        let path = sandbox.path().join(name);
+        fs::write(&path, vec![b'x'; 1 << 20]).unwrap();
+        File::open(path).unwrap()
+    });
+    (sandbox, outputs)
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn blocked_files_delay_neither_recovery_nor_other_rotations() {
+    let runtime = Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
+    let locks = LogLocks::default();
+    let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
+    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+
+    rotation.watch(&"running".into(), blocked.path(), outputs.map(OwnedFd::from).each_ref());
+    wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
+    rotation.watch_again(&"recovered".into(), blocked.path());
+    rotation.watch_again(&"other".into(), other.path());
+    wait_until("the other rotation", || other.path().join("stdout.1").exists());
+}
