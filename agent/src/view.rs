@@ -563,6 +563,8 @@ fn push<T>(queue: &mut VecDeque<T>, item: T, max: usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::*;
 
     fn put(view: &View, framework: &str, stage: TaskStage, state: v1::TaskState) {
@@ -656,6 +658,28 @@ mod tests {
         let is_known =
             |id: &str| view.locate(&anonymous(), None, &id.into()).is_ok_and(|task| task.is_some());
         assert!(is_known("39") && !is_known("0"));
+    }
+
+    /// Simulates an attack: a framework fills the history with tasks of one id, and then asks for a file of that task.
+    /// The lookup holds the view's lock, for which the event loop waits.
+    #[test]
+    fn locates_reused_task_id_in_linear_time() {
+        let view = View::default();
+        for _ in 0..COMPLETED_TASKS_MAX {
+            put(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
+            view.apply(ViewChange::TaskGone("f".into(), "t".into()));
+        }
+        let template = view.read().completed.iter().next().unwrap().task.clone();
+        for id in 0..16_000 {
+            let mut task = template.clone();
+            (task.task_id, task.container) = (id.to_string().into(), None);
+            view.apply(ViewChange::Task(task));
+        }
+        let start = Instant::now();
+        for _ in 0..100 {
+            assert!(view.locate(&anonymous(), None, &"t".into()).unwrap().is_some());
+            assert!(start.elapsed() < Duration::from_secs(10), "the lookups are too slow");
+        }
     }
 
     #[test]

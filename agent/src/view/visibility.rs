@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_access::{AuditGuard, Caller};
+use mezzo_agent_core::{ExecutorView, TaskView};
 use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
@@ -73,26 +74,56 @@ impl State {
         executor: &ExecutorId,
         container: Option<&ContainerId>,
     ) -> Option<String> {
-        let is_wanted = |own: Option<&ContainerId>| container.is_none() || container == own;
+        if let Some(found) = self.find_executor(framework, executor, container) {
+            return self.user_of_command(framework, found.info.command.as_ref());
+        }
         // Search the newest entries first, because an executor id can be reused.
-        let executors = self.executors.values().chain(self.completed_executors.iter().rev());
-        let mut executors = executors
-            .filter(|one| one.framework_id == *framework && is_wanted(Some(&one.container)));
-        let tasks = self.tasks.values().chain(self.completed.iter().rev());
-        let mut tasks = tasks.filter(|one| {
-            one.task.framework_id == *framework && is_wanted(one.task.container.as_ref())
-        });
-        let command = match executors.find(|one| one.executor_id == *executor) {
-            Some(found) => found.info.command.as_ref(),
-            None => {
-                let task = &tasks.find(|entry| entry.executor_id() == *executor)?.task;
-                match task.executor_id {
-                    // The sandbox belongs to the executor's user, whatever user the task names.
-                    Some(_) => task.info.executor.as_ref()?.command.as_ref(),
-                    None => task.info.command.as_ref(),
-                }
-            }
+        let mut tasks = self.tasks.values().chain(self.completed.iter().rev());
+        let entry = tasks.find(|entry| {
+            entry.task.framework_id == *framework
+                && (container.is_none() || container == entry.task.container.as_ref())
+                && entry.executor_id() == *executor
+        })?;
+        self.sandbox_user(entry)
+    }
+
+    /// Returns the user of a task's sandbox. Unlike [`Self::user_of`], this does not search the tasks, so a request may
+    /// call it for every task.
+    fn sandbox_user(&self, entry: &Entry) -> Option<String> {
+        let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
+        let command = match executor_id {
+            // The sandbox belongs to the executor's user, whatever user the task names.
+            Some(id) => match self.find_executor(framework_id, id, container.as_ref()) {
+                Some(found) => &found.info.command,
+                None => &info.executor.as_ref()?.command,
+            },
+            None => &info.command,
         };
+        self.user_of_command(framework_id, command.as_ref())
+    }
+
+    /// Finds the executor that runs or ran in `container`, or the newest executor with this id if `container` is `None`.
+    fn find_executor(
+        &self,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: Option<&ContainerId>,
+    ) -> Option<&ExecutorView> {
+        let running = self.executors.get(&(framework.clone(), executor.clone()));
+        let all = running.into_iter().chain(self.completed_executors.iter().rev());
+        all.map(|one| &**one).find(|one| {
+            one.framework_id == *framework
+                && one.executor_id == *executor
+                && container.is_none_or(|wanted| one.container == *wanted)
+        })
+    }
+
+    /// Returns the command's user, or else the framework's user.
+    fn user_of_command(
+        &self,
+        framework: &FrameworkId,
+        command: Option<&v1::CommandInfo>,
+    ) -> Option<String> {
         let own = command.and_then(|command| command.user.clone());
         let completed = || {
             let mut completed = self.completed_frameworks.iter();
@@ -130,7 +161,7 @@ impl Viewer<'_> {
     /// Returns whether the caller may view the task or access its sandbox.
     pub(super) fn may_locate(&self, state: &State, entry: &Entry) -> bool {
         let framework = &entry.task.framework_id;
-        let user = state.user_of(framework, &entry.executor_id(), entry.task.container.as_ref());
+        let user = state.sandbox_user(entry);
         self.sees_tasks_of(framework, user.as_deref())
             || self.caller.may(Action::AccessSandboxes, user.as_deref())
     }
@@ -229,7 +260,7 @@ mod tests {
     use std::sync::Arc;
 
     use mezzo_access::Principal;
-    use mezzo_agent_core::{TaskStage, TaskView, ViewChange};
+    use mezzo_agent_core::{TaskStage, ViewChange};
 
     use super::*;
 
