@@ -197,7 +197,7 @@ pub async fn run(
     let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
     let budget = Budget::new(MEMORY_BYTES);
     let (copy, copies) = watch::channel(standby.readers());
-    let dispatcher = Dispatcher::new(seen, metrics, disk.clone(), copies, budget.clone());
+    let dispatcher = Dispatcher::new(seen, metrics, disk.clone(), copies);
     let router = dispatcher.router(replica.inbox());
     let router = Caller::before(router, lists.clone(), api::endpoint, api::GUARDED);
     let router = local_callers::guard(router);

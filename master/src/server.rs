@@ -11,7 +11,7 @@ use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use mezzo_access::is_grpc;
-use mezzo_http_server::{Budget, Priority};
+use mezzo_http_server::Priority;
 use mezzo_replicated_log::Inbox;
 use mezzo_replicated_log::grpc::service;
 use mezzo_store::Store;
@@ -49,7 +49,6 @@ pub(crate) struct Dispatcher {
     store: Store,
     /// The follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does not lead.
     copy: watch::Receiver<Readers>,
-    budget: Budget,
 }
 
 impl Dispatcher {
@@ -58,9 +57,8 @@ impl Dispatcher {
         metrics: Arc<Metrics>,
         store: Store,
         copy: watch::Receiver<Readers>,
-        budget: Budget,
     ) -> Self {
-        Self { role, metrics, store, copy, budget }
+        Self { role, metrics, store, copy }
     }
 
     /// Builds the router. Raft requests go to the raft gRPC service, and all other requests go to this dispatcher.
@@ -86,7 +84,7 @@ impl Dispatcher {
         }
         if api::stale::is_asked(&request) {
             let readers = self.copy.borrow().clone();
-            return api::stale::answer(&readers, &self.budget, request).await;
+            return api::stale::answer(&readers, request).await;
         }
         let settled = |role: &Role| !matches!(role, Role::Following { leader: None });
         let waiting = tokio::time::timeout(ELECTION, self.role.wait_for(settled));

@@ -57,7 +57,7 @@ pub(crate) struct Context {
     pub(crate) meter: Meter,
     pub(crate) metrics: Metrics,
     pub(crate) limits: Limits,
-    /// The memory budget that all large requests and responses of the API share.
+    /// The memory budget that all large requests of the API share.
     pub(crate) budget: Budget,
     pub(crate) files: Files,
     pub(crate) images: Images,

@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
-use mezzo_http_server::answer_body;
 use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::call::{SetLoggingLevel, Type};
@@ -55,7 +54,6 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     let Some(body) = invoke(&context, &caller, call, encode).await? else {
         return Ok(StatusCode::OK.into_response());
     };
-    let body = answer_body(body.into(), &context.budget)?;
     Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
 }
 
@@ -254,7 +252,11 @@ fn unimplemented(message: String) -> HttpError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::thread;
+
+    use axum::body::Body;
+    use mezzo_agent_core::ViewChange;
 
     use super::*;
     use crate::view::View;
@@ -278,6 +280,23 @@ mod tests {
             assert_eq!(answered.as_str_name(), kind.as_str_name());
             assert_ne!(thread, thread::current().id(), "{kind:?}");
         }
+    }
+
+    /// Simulates an attack: a client never reads its large responses, so that the large calls of executors fail.
+    #[tokio::test]
+    async fn unread_response_takes_no_memory_from_requests() {
+        let view = View::default();
+        let info = v1::FrameworkInfo { name: "n".repeat(700_000), ..Default::default() };
+        view.apply(ViewChange::Framework("f".into(), Arc::new(info)));
+        let context = Context::idle(view);
+        let request = http::Request::post("/api/v1")
+            .header(header::CONTENT_TYPE, "application/json")
+            .extension(Caller::new(None, Default::default()))
+            .body(Body::from(r#"{"type":"GET_FRAMEWORKS"}"#));
+        let unread = handle(context.clone(), request.unwrap()).await;
+        context.budget.charge(700_000).expect("the budget should have room for a large request");
+        let body = axum::body::to_bytes(unread.into_body(), usize::MAX).await.unwrap();
+        assert!(body.len() > 700_000);
     }
 
     /// Simulates an attack: a principal without permissions queues small calls that are huge once they are decoded.

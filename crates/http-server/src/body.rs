@@ -1,16 +1,14 @@
-//! Request and response bodies with size, time and memory limits.
+//! Request bodies with size, time and memory limits.
 
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, StatusCode, header};
 use http_body_util::BodyExt;
-use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use hyper::body::Body as HttpBody;
 
 use crate::budget::{Budget, BudgetExhausted, Charge};
 use crate::limits::Limits;
@@ -137,50 +135,10 @@ pub async fn read_body(
     Ok(BufferedBody { bytes, charge: Arc::new(partial.into_charge()) })
 }
 
-/// Returns a response body that is charged to `budget` until it has been sent.
-///
-/// # Errors
-/// The budget is exhausted.
-pub fn answer_body(bytes: Bytes, budget: &Budget) -> Result<Body, BudgetExhausted> {
-    let charge = budget.charge(bytes.len())?;
-    Ok(Body::new(ChargedBytes { bytes: Some(bytes), _charge: charge }))
-}
-
-struct ChargedBytes {
-    bytes: Option<Bytes>,
-    _charge: Charge,
-}
-
-/// Size of a response chunk. hyper keeps a chunk in memory until it is fully sent.
-const PIECE: usize = 64 * 1024;
-
-impl HttpBody for ChargedBytes {
-    type Data = Bytes;
-    type Error = std::convert::Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let piece = self.bytes.as_mut().map(|rest| rest.split_to(rest.len().min(PIECE)));
-        if self.bytes.as_ref().is_some_and(Bytes::is_empty) {
-            self.bytes = None;
-        }
-        Poll::Ready(piece.filter(|piece| !piece.is_empty()).map(|piece| Ok(Frame::data(piece))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.bytes.as_ref().is_none_or(Bytes::is_empty)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.bytes.as_ref().map_or(0, Bytes::len) as u64)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
+    use hyper::body::Frame;
 
     use super::*;
 
@@ -254,16 +212,5 @@ mod tests {
         assert!(error.to_string().contains("stalled after 200000 bytes"), "{error}");
         assert!(futures::poll!(&mut second).is_pending(), "the budget has enough memory");
         drop(other);
-    }
-
-    #[tokio::test]
-    async fn a_large_answer_is_charged_until_it_is_sent() {
-        let budget = Budget::new(300_000);
-        let bytes = Bytes::from(vec![b'y'; 200_000]);
-        let first = answer_body(bytes.clone(), &budget).unwrap();
-        answer_body(bytes.clone(), &budget).unwrap_err();
-        assert_eq!(first.collect().await.unwrap().to_bytes(), bytes);
-        drop(answer_body(bytes, &budget).unwrap());
-        assert!(answer_body(Bytes::new(), &budget).unwrap().is_end_stream());
     }
 }

@@ -1,5 +1,8 @@
-//! The memory budget shared by large requests and responses. Each large body reserves its memory in the budget; that
-//! reservation is called a *charge*. Small bodies are not charged.
+//! The memory budget shared by large requests. Each large body reserves its memory in the budget; that reservation is
+//! called a *charge*. Small bodies are not charged.
+//!
+//! Do not charge a response: its client could keep the memory reserved by not reading. The module `unread_responses`
+//! limits the memory of responses.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -21,7 +24,7 @@ const PAGE: usize = 4096;
 const WAIT: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(25);
 
-/// A memory budget for all large requests and responses, shared by its clones.
+/// A memory budget for all large requests, shared by its clones.
 #[derive(Debug, Clone)]
 pub struct Budget {
     pages: Arc<Semaphore>,
@@ -39,8 +42,8 @@ pub struct Charge {
 /// The error for a reservation that does not fit in the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the server is busy: requests and responses in progress have reached the limit of {limit} bytes \
-     of memory; try again"
+    "the server is busy: requests in progress have reached the limit of {limit} bytes of memory; \
+     try again"
 )]
 pub struct BudgetExhausted {
     limit: usize,

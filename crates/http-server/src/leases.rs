@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use bytes::Bytes;
+use http::Extensions;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
-use crate::budget::{Budget, BudgetExhausted, Charge};
+use crate::unread_responses::{MemoryGuard, ResponseMemory};
 
 /// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
 /// memory.
@@ -49,12 +50,9 @@ impl Leases {
     }
 
     /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts
-    /// the oldest.
-    ///
-    /// # Errors
-    /// The memory budget is exhausted.
-    pub fn body(&self, parts: Vec<Bytes>, budget: &Budget) -> Result<Body, BudgetExhausted> {
-        let charge = budget.charge(parts.len() * size_of::<Bytes>())?;
+    /// the oldest. The list of parts counts towards the connection of the request with these `extensions`.
+    pub fn body(&self, parts: Vec<Bytes>, extensions: &Extensions) -> Body {
+        let list = ResponseMemory::count(extensions, parts.len() * size_of::<Bytes>());
         let bytes = parts.iter().map(Bytes::len).sum();
         let lease = Arc::new(Lease {
             parts: Mutex::new(Some(parts.into())),
@@ -66,7 +64,7 @@ impl Leases {
         take_back(&alive, self.bytes, FAST);
         alive.push(Arc::downgrade(&lease));
         drop(alive);
-        Ok(Body::new(LeaseGuard { lease, _charge: charge }))
+        Body::new(LeaseGuard { lease, _list: list })
     }
 }
 
@@ -93,7 +91,7 @@ fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
 
 struct LeaseGuard {
     lease: Arc<Lease>,
-    _charge: Charge,
+    _list: Option<MemoryGuard>,
 }
 
 impl HttpBody for LeaseGuard {
@@ -132,9 +130,11 @@ impl HttpBody for LeaseGuard {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use http_body_util::BodyExt;
 
     use super::*;
+    use crate::unread_responses::UnreadResponses;
 
     fn parts(count: usize) -> Vec<Bytes> {
         (0..count).map(|at| Bytes::from(vec![u8::try_from(at % 251).unwrap(); 1000])).collect()
@@ -142,19 +142,29 @@ mod tests {
 
     #[tokio::test]
     async fn sends_chunks_in_order_with_a_known_length() {
-        let (leases, budget) = (Leases::new(0), Budget::new(1 << 20));
-        let body = leases.body(parts(5), &budget).unwrap();
+        let (leases, extensions) = (Leases::new(0), Extensions::new());
+        let body = leases.body(parts(5), &extensions);
         assert_eq!(HttpBody::size_hint(&body).exact(), Some(5000));
         assert_eq!(body.collect().await.unwrap().to_bytes(), parts(5).concat());
-        assert!(leases.body(Vec::new(), &budget).unwrap().is_end_stream());
+        assert!(leases.body(Vec::new(), &extensions).is_end_stream());
+    }
+
+    #[test]
+    fn closes_connection_that_holds_many_unread_lists_of_parts() {
+        let connection = UnreadResponses::new(10_000).connection();
+        let mut extensions = Extensions::new();
+        extensions.insert(ResponseMemory(Arc::clone(&connection)));
+        let leases = Leases::new(usize::MAX);
+        let _bodies = [(); 10].map(|()| leases.body(parts(100), &extensions));
+        assert!(connection.too_much().now_or_never().is_some());
     }
 
     #[tokio::test]
     async fn aborts_oldest_slow_response() {
-        let (leases, budget) = (Leases::new(7000), Budget::new(1 << 20));
-        let mut first = leases.body(parts(5), &budget).unwrap();
+        let (leases, extensions) = (Leases::new(7000), Extensions::new());
+        let mut first = leases.body(parts(5), &extensions);
         first.frame().await.unwrap().unwrap();
-        let second = leases.body(parts(4), &budget).unwrap();
+        let second = leases.body(parts(4), &extensions);
         {
             let alive = leases.alive.lock().unwrap();
             take_back(&alive, 7000, FAST);

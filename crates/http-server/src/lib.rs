@@ -22,7 +22,7 @@
 //! | `frames` | timeouts and memory of gRPC messages |
 //! | `messages` | reading long-lived gRPC streams |
 //! | `outgoing_messages` | writing long-lived gRPC streams |
-//! | `budget` | memory shared by large requests and responses |
+//! | `budget` | memory shared by large requests |
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread_responses` | the memory limit for unread responses |
 //! | `response_slots` | the limit on concurrent responses per connection |
@@ -66,7 +66,7 @@ mod stream_pacer;
 mod unread_responses;
 mod web_pages;
 
-pub use body::{BodyError, BufferedBody, answer_body, read_body};
+pub use body::{BodyError, BufferedBody, read_body};
 pub use budget::{Budget, BudgetExhausted, Charge};
 pub use busy_connections::Priority;
 pub use client_semaphores::ClientSemaphores;

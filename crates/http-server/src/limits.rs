@@ -32,10 +32,10 @@ const PEER: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Requests and responses up to this size do not count against the memory budget, so that small requests succeed
-/// even when the budget is exhausted.
+/// Requests up to this size do not count against the memory budget, so that small requests succeed even when the
+/// budget is exhausted.
 pub const FREE_BYTES: usize = 64 * 1024;
-/// Memory budget for all large requests and responses of a port; enough for two decoded messages of maximum size.
+/// Memory budget for all large requests of a port; enough for two decoded messages of maximum size.
 pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;
 
 /// Maximum memory of all responses that peers have not read yet. Beyond it, the connection that holds the most

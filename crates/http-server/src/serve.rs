@@ -338,8 +338,7 @@ impl HttpBody for ResponseBody {
     ) -> Poll<Option<Result<Frame<UnsentChunk>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other
-        // chunks may be shared between responses, or belong to a response whose memory is already reserved in the
-        // budget.
+        // chunks may be shared between responses.
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|mut frame| {
             if let Some(trailers) = frame.trailers_mut() {

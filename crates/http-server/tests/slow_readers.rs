@@ -21,8 +21,7 @@ const PIECE: usize = 64 * 1024;
 /// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
 const BUFFERED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
-/// `SHORT` is the size of a response that is too small to count against the memory budget. `UNREAD` is the server's
-/// limit for the total size of unread responses.
+/// `SHORT` is the size of a small response. `UNREAD` is the server's limit for the total size of unread responses.
 const SHORT: usize = 47 * 1024;
 const UNREAD: usize = 2 * 1024 * 1024;
 

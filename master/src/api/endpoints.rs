@@ -92,7 +92,7 @@ async fn give(
     };
     let answer = context.readers.make(make).await?;
     let (answer, kind) = wrap(answer, script);
-    Ok(context.readers.send(answer, kind, &request.headers, &context.budget))
+    Ok(context.readers.send(answer, kind, request))
 }
 
 /// Returns the JSONP callback name, if the query has the parameter.

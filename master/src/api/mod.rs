@@ -68,7 +68,7 @@ pub(crate) struct Context {
     /// The master's store, which handlers use to check the free disk space and to take backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,
-    /// The memory budget that all large requests and responses share.
+    /// The memory budget that all large requests share.
     pub(crate) budget: Budget,
     pub(crate) master_info: Arc<v1::MasterInfo>,
     /// Information about this master for `/state`.

@@ -8,8 +8,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
-use mezzo_http_server::{Budget, HeavyWork, Leases};
+use mezzo_http_server::{HeavyWork, Leases};
 use std::io::Write;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -83,25 +84,16 @@ impl Readers {
     }
 
     /// Sends a response, compressed if it is large enough and the caller accepts gzip.
-    pub(crate) fn send(
-        &self,
-        answer: ChunkedBody,
-        kind: &str,
-        headers: &HeaderMap,
-        budget: &Budget,
-    ) -> Response {
+    pub(crate) fn send(&self, answer: ChunkedBody, kind: &str, request: &Parts) -> Response {
         let kind = [(header::CONTENT_TYPE, kind)];
         if answer.bytes >= PACK_MIN
-            && takes_gzip(headers)
+            && takes_gzip(&request.headers)
             && let Ok(turn) = Arc::clone(&self.packers).try_acquire_owned()
         {
             let encoding = [(header::CONTENT_ENCODING, "gzip"), (header::VARY, "Accept-Encoding")];
             return (kind, encoding, packed(answer.parts, turn)).into_response();
         }
-        match self.leases.body(answer.parts, budget) {
-            Ok(body) => (kind, body).into_response(),
-            Err(busy) => unavailable(&busy),
-        }
+        (kind, self.leases.body(answer.parts, &request.extensions)).into_response()
     }
 }
 
@@ -180,22 +172,23 @@ mod tests {
     #[tokio::test]
     async fn answers_are_the_same_with_and_without_gzip() {
         let readers = Readers::new(View::default(), Handle::new().0);
-        let budget = Budget::new(1 << 20);
+        let (mut request, ()) = http::Request::new(()).into_parts();
         let parts: Vec<Bytes> =
             (0..300_u32).map(|at| Bytes::from(at.to_string().repeat(1000))).collect();
         let whole = parts.concat();
         let answer = ChunkedBody { bytes: whole.len(), parts };
-        let plain = readers.send(answer.clone(), "application/json", &HeaderMap::new(), &budget);
+        let plain = readers.send(answer.clone(), "application/json", &request);
         assert!(plain.headers().get(header::CONTENT_ENCODING).is_none());
         assert_eq!(body(plain).await, whole);
-        let packed = readers.send(answer, "application/json", &headers("gzip"), &budget);
+        request.headers = headers("gzip");
+        let packed = readers.send(answer, "application/json", &request);
         assert_eq!(packed.headers()[header::CONTENT_ENCODING], "gzip");
         let mut unpacked = Vec::new();
         flate2::read::GzDecoder::new(&*body(packed).await)
             .read_to_end(&mut unpacked)
             .expect("gzip");
         assert_eq!(unpacked, whole);
-        let small = readers.send(vec![b'x'; 10].into(), "text/plain", &headers("gzip"), &budget);
+        let small = readers.send(vec![b'x'; 10].into(), "text/plain", &request);
         assert!(small.headers().get(header::CONTENT_ENCODING).is_none());
     }
 }

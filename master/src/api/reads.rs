@@ -61,8 +61,7 @@ pub(crate) async fn answer(
     let caller = caller.clone();
     let make = move |view: &View| snapshot(view, &caller, read).response(read, encoding);
     let made = context.readers.make(make);
-    let headers = &request.headers;
-    let send = |answer| context.readers.send(answer, encoding.mime(), headers, &context.budget);
+    let send = |answer| context.readers.send(answer, encoding.mime(), request);
     Some(made.await.map(send))
 }
 

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderValue, Method, StatusCode};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, query_value};
+use mezzo_http_server::query_value;
 
 use super::Readers;
 use super::operator::decode;
@@ -30,17 +30,13 @@ pub(crate) fn is_asked(request: &Request) -> bool {
 }
 
 /// Answers state reads. Rejects other calls, which need the leader.
-pub(crate) async fn answer(readers: &Readers, budget: &Budget, request: Request) -> Response {
-    match answer_or_refuse(readers, budget, request).await {
+pub(crate) async fn answer(readers: &Readers, request: Request) -> Response {
+    match answer_or_refuse(readers, request).await {
         Ok(response) | Err(response) => response,
     }
 }
 
-async fn answer_or_refuse(
-    readers: &Readers,
-    budget: &Budget,
-    request: Request,
-) -> Result<Response, Response> {
+async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Response, Response> {
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
     let accepted = Encoding::accepted(&parts.headers)?;
@@ -59,7 +55,7 @@ async fn answer_or_refuse(
     let caller = Caller::of(&parts.extensions);
     let make = move |view: &_| snapshot(view, &caller, read).response(read, accepted);
     let answer = readers.make_unconfirmed(make).await?;
-    let mut response = readers.send(answer, accepted.mime(), &parts.headers, budget);
+    let mut response = readers.send(answer, accepted.mime(), &parts);
     response.headers_mut().insert(MARK, HeaderValue::from_static("true"));
     Ok(response)
 }

@@ -19,7 +19,6 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_http_server::answer_body;
 use mezzo_proto::json;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response;
@@ -28,7 +27,7 @@ use mezzo_types::AgentId;
 use prost::Message;
 use tokio::task::JoinError;
 
-use super::scheduler_http::{Encoding, receive, refuse, unavailable};
+use super::scheduler_http::{Encoding, receive, refuse};
 use super::{Context, files, reads as state_reads, reservations};
 #[cfg(test)]
 pub(crate) use commands::parse_command;
@@ -93,8 +92,6 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
                 Encoding::Json => json::to_vec(&response),
                 Encoding::Protobuf => response.encode_to_vec(),
             };
-            let body =
-                answer_body(body.into(), &context.budget).map_err(|busy| unavailable(&busy))?;
             Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
         }
         Ok(None) => Ok(done.into_response()),
