@@ -175,7 +175,7 @@ async fn browse(
     };
     let write =
         move |infos: Vec<FileInfo>| Value::from_iter(infos.into_iter().map(entry)).to_string();
-    answer_text(query, &files.list(caller, &asked_path(query)?, write).await?)
+    answer_text(query, files.list(caller, &asked_path(query)?, write).await?)
 }
 
 async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
@@ -277,13 +277,17 @@ async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Re
 
 /// Responds with JSON, or with JSONP if the query has `jsonp=name`.
 fn answer(query: Option<&str>, value: &Value) -> Result<Response, HttpError> {
-    answer_text(query, &value.to_string())
+    answer_text(query, value.to_string())
 }
 
 /// Responds with already serialized JSON, or with JSONP if the query has `jsonp=name`.
-pub(super) fn answer_text(query: Option<&str>, json: &str) -> Result<Response, HttpError> {
+pub(super) fn answer_text(
+    query: Option<&str>,
+    json: impl Into<Vec<u8>>,
+) -> Result<Response, HttpError> {
+    let json: Vec<u8> = json.into();
     let Some(function) = query_value(query, "jsonp") else {
-        return Ok(([(header::CONTENT_TYPE, "application/json")], json.to_owned()).into_response());
+        return Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response());
     };
     // The name becomes part of a script, so guard against injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
@@ -293,7 +297,7 @@ pub(super) fn answer_text(query: Option<&str>, json: &str) -> Result<Response, H
         )));
     }
     let kind = [(header::CONTENT_TYPE, "text/javascript")];
-    Ok((kind, format!("{function}({json});")).into_response())
+    Ok((kind, [function.as_bytes(), b"(", json.as_slice(), b");"].concat()).into_response())
 }
 
 fn file_info(
@@ -371,6 +375,15 @@ mod tests {
     use crate::view::View;
 
     const RUN: &str = "frameworks/f/executors/t/runs/c";
+
+    /// A framework can inflate `/state` to more than a gigabyte with control characters in its labels.
+    #[tokio::test]
+    async fn sends_json_without_copying_it() {
+        let json = "[]".to_owned();
+        let address = json.as_ptr();
+        let body = answer_text(None, json).unwrap().into_body();
+        assert_eq!(axum::body::to_bytes(body, 2).await.unwrap().as_ptr(), address);
+    }
 
     /// An agent's work directory with one empty sandbox.
     fn sandbox() -> (tempfile::TempDir, Files) {

@@ -83,7 +83,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
     let query = request.uri().query().map(str::to_owned);
     let caller = Caller::of(request.extensions());
     let json = |text: String| {
-        answer_text(query.as_deref(), &text).unwrap_or_else(IntoResponse::into_response)
+        answer_text(query.as_deref(), text).unwrap_or_else(IntoResponse::into_response)
     };
     match path {
         "/health" => health(&context),

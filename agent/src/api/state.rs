@@ -83,8 +83,7 @@ pub(super) async fn answer(context: &Context, caller: Caller, query: Option<Stri
     // Looking up sandboxes blocks on the disk.
     let context = context.clone();
     let made = run_blocking(move || state(&context, &caller)).await;
-    let answered =
-        made.and_then(|json| answer_text(query.as_deref(), &String::from_utf8_lossy(&json)));
+    let answered = made.and_then(|json| answer_text(query.as_deref(), json));
     answered.unwrap_or_else(IntoResponse::into_response)
 }
 

@@ -191,7 +191,7 @@ fn list(
     entry: impl Fn(&Reading) -> Value,
 ) -> Response {
     let list = read.map(|readings| Value::from_iter(readings.tasks.iter().map(entry)));
-    let answered = list.and_then(|list| answer_text(query, &list.to_string()));
+    let answered = list.and_then(|list| answer_text(query, list.to_string()));
     answered.unwrap_or_else(IntoResponse::into_response)
 }
 
