@@ -16,8 +16,8 @@ pub(crate) enum Destination {
     /// only after the task's removal from the registry is committed. The master delays removals to batch them, so in
     /// the normal queue the acknowledgement would hold up the messages behind it.
     ///
-    /// The second queue does not let a later task launch overtake the acknowledgement, because the launch waits for a
-    /// later log position.
+    /// The acknowledgement still follows earlier kills of the task and precedes a later launch with the same id, because
+    /// the outbox releases the messages of both queues in the order of their log positions.
     Removals(LinkId),
     Request(RequestId),
 }
@@ -68,7 +68,8 @@ impl<M> Outbox<M> {
         }
     }
 
-    /// Records a commit up to `position`. Returns the released messages, in order per destination.
+    /// Records a commit up to `position`. Returns the released messages, in the same order as if each position had been
+    /// committed separately.
     pub(crate) fn committed(&mut self, position: Position) -> Vec<(Destination, M)> {
         self.committed = self.committed.max(position);
         let mut released = Vec::new();
@@ -76,17 +77,23 @@ impl<M> Outbox<M> {
             if *entry.key() > self.committed {
                 break;
             }
-            for to in entry.remove() {
-                self.release(to, &mut released);
+            let (reached, destinations) = entry.remove_entry();
+            for to in destinations {
+                self.release(to, reached, &mut released);
             }
         }
         released
     }
 
-    fn release(&mut self, to: Destination, released: &mut Vec<(Destination, M)>) {
+    fn release(
+        &mut self,
+        to: Destination,
+        reached: Position,
+        released: &mut Vec<(Destination, M)>,
+    ) {
         let Some(mut queue) = self.waiting.remove(&to) else { return };
         while let Some((after, message)) = queue.pop_front() {
-            if after > self.committed {
+            if after > reached {
                 self.heads.entry(after).or_default().push(to);
                 queue.push_front((after, message));
                 self.waiting.insert(to, queue);
@@ -128,6 +135,28 @@ mod tests {
         assert_eq!(outbox.push(B, Position(2), "launch"), None);
         let released = outbox.committed(Position(2));
         assert_eq!(released, [(removals, "acknowledged"), (B, "launch")]);
+    }
+
+    #[test]
+    fn removal_keeps_its_place_when_one_commit_covers_many_positions() {
+        let removals = Destination::Removals(LinkId(1));
+        let messages = [
+            (removals, 1, "acknowledge a"),
+            (B, 2, "launch b"),
+            (B, 0, "kill t"),
+            (removals, 3, "acknowledge t"),
+            (B, 4, "launch t"),
+        ];
+        // Either queue can be the first to wait.
+        for messages in [&messages[..], &messages[1..]] {
+            let mut outbox = Outbox::default();
+            let mut expected = Vec::new();
+            for &(to, after, message) in messages {
+                assert_eq!(outbox.push(to, Position(after), message), None);
+                expected.push((to, message));
+            }
+            assert_eq!(outbox.committed(Position(4)), expected);
+        }
     }
 
     #[test]
