@@ -103,7 +103,6 @@ impl Core {
     /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is lost, the master
     /// sees in the next registration that the executor is gone.
     pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: CommandExit) {
-        let Some(link) = self.link.registered_id() else { return };
         let wait_status = match ending {
             CommandExit::Status(status) => status,
             CommandExit::Unknown => -1,
@@ -113,6 +112,10 @@ impl Core {
             executor_id: key.1.to_string(),
             wait_status,
         };
-        self.output.send(link, agent_to_master::Message::ExecutorExited(exited));
+        match self.link.registered_id() {
+            Some(link) => self.output.send(link, agent_to_master::Message::ExecutorExited(exited)),
+            // A `Register` that lists the executor may be on its way to the master.
+            None => self.link.hold_exit(exited),
+        }
     }
 }

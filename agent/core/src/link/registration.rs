@@ -36,6 +36,9 @@ impl Core {
     /// Sends `Register`. If `digest` (a hash of the task ids and frameworks) is given, it replaces the lists of tasks
     /// and frameworks.
     fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
+        // This registration omits the executors that have exited. The master could mistake a later report of such an exit
+        // for the exit of a new executor with the same id.
+        self.link.take_held_exits();
         let all_operations = self.operations.list();
         let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task));
         let frameworks = self.frameworks.infos().map(Entry::Framework);
@@ -90,6 +93,9 @@ impl Core {
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
         if stays {
+            for exited in self.link.take_held_exits() {
+                self.output.send(id, agent_to_master::Message::ExecutorExited(exited));
+            }
             self.updates.resume(now);
             self.operations.resume_updates(now);
         } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent, Registered};
+use mezzo_proto::internal::v1::{ExecutorExited, LaunchPosition, MasterToAgent, Registered};
 use mezzo_types::Now;
 
 use super::deferred::DeferredMessages;
@@ -39,6 +39,9 @@ struct Connection {
     /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
     deferred: DeferredMessages,
+    /// Exits of executors that wait for the master to confirm the registration. No executor starts before that, so the
+    /// list has at most one entry for each executor.
+    held_exits: Vec<ExecutorExited>,
 }
 
 impl Link {
@@ -72,6 +75,7 @@ impl Link {
             last_message_ns: now.mono_ns,
             due_ns: Some(now.plus(REGISTRATION_TIMEOUT)),
             deferred: DeferredMessages::default(),
+            held_exits: Vec::new(),
         });
     }
 
@@ -103,6 +107,18 @@ impl Link {
         self.takes_digests = message.takes_digests;
         output.view(ViewChange::Registered(Some(message.term)));
         output.view(ViewChange::TokenKey(message.token_key));
+    }
+
+    /// Keeps an executor's exit until the master confirms the registration. Drops it if there is no connection.
+    pub(crate) fn hold_exit(&mut self, exited: ExecutorExited) {
+        if let Some(connection) = &mut self.connection {
+            connection.held_exits.push(exited);
+        }
+    }
+
+    pub(super) fn take_held_exits(&mut self) -> Vec<ExecutorExited> {
+        let Some(connection) = &mut self.connection else { return Vec::new() };
+        std::mem::take(&mut connection.held_exits)
     }
 
     pub(super) fn note_message(&mut self, now: Now) {

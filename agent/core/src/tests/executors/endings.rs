@@ -1,6 +1,9 @@
 //! Termination of executors and their tasks.
 
+use mezzo_proto::internal::v1::{ListTasks, Registered};
+
 use super::*;
+use crate::LinkId;
 
 #[test]
 fn destroys_executor_after_registration_timeout() {
@@ -53,6 +56,23 @@ fn executor_exit_ends_its_tasks() {
     world.run_next("v");
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert_eq!(world.latest("v").reason(), Reason::ExecutorTerminated);
+}
+
+#[test]
+fn reports_exit_during_registration_only_if_registration_lists_executor() {
+    for (registers_again, expected) in [(false, vec![256]), (true, Vec::new())] {
+        let (mut world, container) = World::with_executor();
+        let link = LinkId(2);
+        world.handle(Input::LinkUp { link });
+        world.exited(&container, 256);
+        assert!(world.exits().is_empty());
+        if registers_again {
+            world.master_on(link, master_to_agent::Message::ListTasks(ListTasks {}));
+        }
+        let registered = Registered { agent_id: "S0".into(), term: TERM, ..Registered::default() };
+        world.master_on(link, master_to_agent::Message::Registered(registered));
+        assert_eq!(world.exits(), expected);
+    }
 }
 
 #[test]
