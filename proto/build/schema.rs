@@ -43,8 +43,8 @@ pub struct Field {
 pub enum Kind {
     /// A number or a bool.
     Scalar,
-    /// A string or bytes.
-    Text,
+    String,
+    Bytes,
     /// Full name of the enum.
     Enum(String),
     /// Full name of the message.
@@ -166,7 +166,8 @@ fn kind(field: &FieldDescriptorProto) -> Kind {
     match field.r#type() {
         Type::Message => Kind::Message(name()),
         Type::Enum => Kind::Enum(name()),
-        Type::String | Type::Bytes => Kind::Text,
+        Type::String => Kind::String,
+        Type::Bytes => Kind::Bytes,
         Type::Group => panic!("groups are not supported: {}", field.name()),
         _ => Kind::Scalar,
     }

@@ -35,11 +35,13 @@ pub fn generate(schema: &Schema) -> String {
                 Kind::Enum(name) if required => {
                     format!("Inner::Enum({}::is_valid)", schema.enums[name].rust)
                 }
+                Kind::String if field.label == Cardinality::Map => "Inner::MapOfStrings".to_owned(),
+                Kind::String => "Inner::String".to_owned(),
                 _ => "Inner::Opaque".to_owned(),
             };
             let element = element(schema, message, field);
-            // List only the fields that `decode_checked` must look at: fields that are required, use heap memory, or
-            // have content to validate.
+            // List only the fields that a scan must look at: fields that are required, use heap memory, or have
+            // content to validate or measure.
             if required || element != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
@@ -67,7 +69,9 @@ fn element(schema: &Schema, message: &Message, field: &Field) -> String {
         // A map is a `BTreeMap`, whose nodes may be half empty, so count twice the size of each value.
         (Cardinality::Map, Kind::Message(name)) => format!("2 * {} + 64", size(name)),
         (Cardinality::Map, _) => "128".to_owned(),
-        (Cardinality::Repeated, Kind::Text) => "std::mem::size_of::<bytes::Bytes>()".to_owned(),
+        (Cardinality::Repeated, Kind::String | Kind::Bytes) => {
+            "std::mem::size_of::<bytes::Bytes>()".to_owned()
+        }
         (Cardinality::Repeated, Kind::Scalar | Kind::Enum(_)) => "8".to_owned(),
         // A boxed field is on the heap. prost also boxes a field whose type is the enclosing message itself.
         (_, Kind::Message(name)) if field.boxed || *name == message.name => size(name),

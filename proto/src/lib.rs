@@ -28,7 +28,8 @@ mod arbitrary;
 mod roundtrip;
 
 pub use required::{
-    DecodeError, MAX_DECODED_BYTES, Required, decode_checked, decoded_size, memory_of,
+    DecodeError, MAX_DECODED_BYTES, Required, decode_checked, decoded_size, json_escape_bytes,
+    memory_of,
 };
 
 /// Maximum nesting depth of a JSON or protobuf message. The v1 API needs about a dozen levels, plus

@@ -16,8 +16,11 @@ use crate::MAX_DEPTH;
 use crate::json::quoted;
 use crate::wire::{Fields, Wire};
 
+mod escapes;
 #[cfg(test)]
 mod tests;
+
+pub use escapes::json_escape_bytes;
 
 /// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow about tenfold when
 /// decoded. The limit mainly stops requests made of empty list elements, which grow far more: each takes two bytes on
@@ -82,21 +85,22 @@ pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
     if missing.is_empty() { Ok(memory) } else { Err(DecodeError::Missing { fields: missing }) }
 }
 
-/// Estimates the memory of a decoded message in the same way as [`decoded_size`]. The result can be many times the
-/// encoded length.
+/// Estimates the memory of a decoded message for a memory budget: its [`decoded_size`] plus its
+/// [`json_escape_bytes`]. The result can be many times the encoded length.
 pub fn memory_of<T: Required>(message: &T) -> usize {
     let bytes = message.encode_to_vec();
-    match decoded_size::<T>(&bytes) {
+    let decoded = match decoded_size::<T>(&bytes) {
         Ok(memory) => memory,
         // The message is already in memory, but its estimate can still exceed `MAX_DECODED_BYTES`: the estimate
         // includes the encoded length, and `bytes` can be longer than the encoding that was received.
         Err(DecodeError::TooLarge { limit }) => limit + bytes.len(),
         Err(_) => bytes.len(),
-    }
+    };
+    decoded + json_escape_bytes::<T>(&bytes)
 }
 
 /// The fields of a message type that `decode_checked` must examine before decoding: required fields, nested messages,
-/// and fields whose values use heap memory.
+/// and fields whose values use heap memory. Also lists the strings, for `json_escape_bytes`.
 #[doc(hidden)]
 pub struct Shape {
     pub(crate) fields: &'static [FieldShape],
@@ -113,6 +117,7 @@ pub(crate) struct FieldShape {
 
 enum Inner {
     Opaque,
+    String,
     Enum(fn(i32) -> bool),
     /// A repeated numeric field. For a packed list, the memory estimate assumes one number per encoded byte, which is
     /// the most that the list can hold.
@@ -120,6 +125,7 @@ enum Inner {
     One(&'static Shape),
     Each(&'static Shape),
     MapOf(&'static Shape),
+    MapOfStrings,
 }
 
 struct Traversal {

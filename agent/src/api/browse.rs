@@ -376,7 +376,7 @@ mod tests {
 
     const RUN: &str = "frameworks/f/executors/t/runs/c";
 
-    /// A framework can inflate `/state` to more than a gigabyte with control characters in its labels.
+    /// Frameworks that fill their memory budgets can grow `/state` to hundreds of megabytes. A copy would double that.
     #[tokio::test]
     async fn sends_json_without_copying_it() {
         let json = "[]".to_owned();

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_proto::{decoded_size, v1};
+use mezzo_proto::{decoded_size, json_escape_bytes, v1};
 use mezzo_types::HasSecrets;
 use prost::Message;
 
@@ -144,11 +144,11 @@ impl TaskSpec {
 }
 
 /// Returns the memory that a task takes in decoded and encoded (`raw`) form together. The two forms share the `data`
-/// field.
+/// field. Like `memory_of`, counts strings with the size of their JSON form.
 pub(crate) fn memory_of_task(info: &v1::TaskInfo, raw: &Bytes) -> usize {
     let shared = info.data.as_ref().map_or(0, Bytes::len);
     let decoded = decoded_size::<v1::TaskInfo>(raw).unwrap_or(raw.len());
-    decoded + raw.len().saturating_sub(shared)
+    decoded + json_escape_bytes::<v1::TaskInfo>(raw) + raw.len().saturating_sub(shared)
 }
 
 /// Returns the task without its own data and its executor's data, or `None` if it has neither.

@@ -80,6 +80,24 @@ fn memory_of_queued_tasks_is_bounded() {
     assert!(world.records.tasks[&("f".to_owned(), "next".to_owned())].latest.is_none());
 }
 
+/// Simulates an attack: a framework inflates `/state` with control characters, which take six bytes each in JSON.
+#[test]
+fn labels_count_with_their_json_size() {
+    let launch_tasks = |character: &str| {
+        let mut world = World::registered();
+        let label = v1::Label { key: "k".into(), value: Some(character.repeat(250_000)) };
+        for id in 0..70 {
+            let labels = Some(v1::Labels { labels: vec![label.clone()] });
+            let info = v1::TaskInfo { labels, ..member(&id.to_string()) };
+            world.run_with(&info, id == 0, framework(&[]));
+        }
+        world
+    };
+    assert!(!launch_tasks("v").has_status("69"));
+    let latest = launch_tasks("\u{1}").latest("69");
+    assert!(latest.message().contains("of the agent's memory"), "{}", latest.message());
+}
+
 #[test]
 fn data_of_queued_task_survives_restart() {
     let mut world = World::registered();
