@@ -5,7 +5,8 @@
 //! leadership. Connections whose last poll was long are therefore limited to half of the threads.
 //!
 //! Thousands of idle connections can also become busy at the same moment, for example by all starting a TLS handshake.
-//! Their earlier polls give no warning, so the limit applies to all connections while such long polls accumulate.
+//! Their last polls were short, so the rule above would miss them. During a burst of long polls, the limit therefore
+//! applies to all connections.
 
 use std::future::poll_fn;
 use std::pin::Pin;

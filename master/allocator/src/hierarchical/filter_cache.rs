@@ -30,8 +30,7 @@ pub(super) struct FilterCache {
     /// keyed by the address of the declined list. The clone shares the offer's memory and keeps it allocated, so that
     /// no other offer can get the same address.
     by_offer: BTreeMap<usize, (Resources, BTreeMap<usize, bool>)>,
-    /// Cost of the comparisons so far, which counts against the work limit of the allocation pass. One *check* is the
-    /// cost of trying one agent for one framework.
+    /// Cost of the comparisons so far, in the unit of the allocator's work limit (see `BYTES_PER_CHECK`).
     pub(super) checks: usize,
 }
 
