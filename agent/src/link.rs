@@ -35,6 +35,9 @@ const OUTGOING_MAX: usize = 65_536;
 /// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
+///
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
+/// `FrameworkBudget`).
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
 /// Bytes added to the size of each queued executor message when it is counted against the memory limits. This way the
 /// limits also bound the number of small messages.

@@ -25,6 +25,8 @@ pub use escapes::json_escape_bytes;
 /// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow about tenfold when
 /// decoded. The limit mainly stops requests made of empty list elements, which grow far more: each takes two bytes on
 /// the wire, but a whole struct in memory.
+///
+/// Parsing a JSON message may take the same amount of memory again.
 pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
 /// The scan counts the occurrences of each field in a message's `Shape`. For up to this many fields, the counters are

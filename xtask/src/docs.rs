@@ -109,8 +109,12 @@ fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, Strin
         host::prepare_tutorial()?;
         let scrapes =
             tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
-        master.check(&scrapes.master).with_context(|| format!("{MASTER} is out of date"))?;
-        agent.check(&scrapes.agent).with_context(|| format!("{AGENT} is out of date"))?;
+        master
+            .check(&scrapes.master)
+            .with_context(|| format!("the exported metrics do not match the file {MASTER}"))?;
+        agent
+            .check(&scrapes.agent)
+            .with_context(|| format!("the exported metrics do not match the file {AGENT}"))?;
         samples::run(binaries)?;
     } else {
         eprintln!(

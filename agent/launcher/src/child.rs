@@ -32,6 +32,10 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 /// Until its exec, the process holds a copy of the launcher's memory, which is not charged to the task. The task can
 /// stop the process with SIGSTOP, and could otherwise accumulate one copy per check. Entering takes about a
 /// millisecond; the rest is a margin for tasks that are throttled by their CPU limit.
+///
+/// Two cases remain. A task that may mount a FUSE file system in its sandbox can delay the kill until the task ends. A
+/// task in the host's PID namespace can stop another task that is starting as the same user, and no timeout applies to
+/// that start.
 const ENTER_TIMEOUT_SECONDS: u16 = 5;
 
 /// Launcher state that every child needs.

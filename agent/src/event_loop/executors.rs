@@ -23,6 +23,9 @@ const STREAM_EVENTS_MAX: usize = 1024;
 /// tasks at once when it subscribes, and the limit leaves room for that burst.
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 /// Maximum bytes of queued events for all frameworks together.
+///
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
+/// `FrameworkBudget`).
 const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
@@ -32,6 +35,9 @@ pub(crate) const CALLS_MAX: usize = 1024;
 const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the
 /// largest call.
+///
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
+/// `FrameworkBudget`).
 const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
 /// Estimated memory of the checkpoint records and events that one executor call can cause. Each unacknowledged status
 /// update that a SUBSCRIBE call resends counts as one more call.

@@ -104,16 +104,16 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         conditions,
         note: format!(
             "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile of {} \
-             samples; median {:.3} ms, longest {:.3} ms. Workload: {} subscribers, each receiving {:.0} events/s \
-             ({:.1} MiB/s in total), from {:.0} tasks/s. Only {decoding} of the subscribers time the events, and \
-             TASK_RUNNING is not timed. The master uses {:.2} cores",
+             samples; median {:.3} ms, longest {:.3} ms. Workload: {:.0} tasks/s produce {:.0} events/s, which go \
+             to each of {} subscribers ({:.1} MiB/s in total). Only {decoding} of the subscribers time the \
+             events, and TASK_RUNNING is not timed. The master uses {:.2} cores",
             lags.len(),
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),
-            size.watchers,
-            seen.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
-            bytes / seconds / 1024.0 / 1024.0,
             (after.ended - before.ended) as f64 / seconds,
+            seen.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
+            size.watchers,
+            bytes / seconds / 1024.0 / 1024.0,
             spent / seconds,
         ),
     }];

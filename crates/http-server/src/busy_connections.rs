@@ -21,6 +21,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::PollSemaphore;
 
 /// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
+///
+/// Connections between masters never count as busy.
 const LONG_TURN: Duration = Duration::from_micros(200);
 
 /// Total duration of long polls (see `LONG_TURN`) that may run back to back before every poll needs a permit.

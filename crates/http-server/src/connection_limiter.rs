@@ -88,7 +88,8 @@ impl ConnectionLimiter {
     /// 1. while few connections are unauthenticated, the connection that `choose_victim` chooses;
     /// 2. the oldest unauthenticated connection, if authentication is required;
     /// 3. the connection that has been idle longest;
-    /// 4. a connection of the principal with the most connections.
+    /// 4. the newest connection of the principal with the most connections, if that principal uses more than a
+    ///    sixteenth of the limit.
     ///
     /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns `None` if no connection
     /// can be evicted.

@@ -36,10 +36,15 @@ pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// budget is exhausted.
 pub const FREE_BYTES: usize = 64 * 1024;
 /// Memory budget for all large requests of a port; enough for two decoded messages of maximum size.
+///
+/// When the budget is used up, the server first aborts stalled uploads (see `stalled_bodies`). If no upload is stalled,
+/// a request waits up to a second for memory, and then gets 503.
 pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;
 
 /// Maximum memory of all responses that peers have not read yet. Beyond it, the connection that holds the most
 /// is closed.
+///
+/// Incomplete headers and data from unauthenticated clients count too.
 pub(crate) const UNREAD_BYTES: usize = 256 * 1024 * 1024;
 
 /// Pause of the accept loop when the process or the kernel runs out of file descriptors.

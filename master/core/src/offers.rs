@@ -28,6 +28,9 @@ const ORDINARY_BYTES: usize = 640;
 /// Limit on the size of a framework's outstanding offers, in bytes. Only the part of each offer beyond
 /// [`ORDINARY_BYTES`] counts. An offer can be large because an `AgentInfo` can take 128 KiB, and hundreds of such
 /// offers would overflow the framework's send queue.
+///
+/// At the limit, the framework still gets offers of up to [`ORDINARY_BYTES`]. Larger offers wait until the framework
+/// accepts or declines an offer.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
 /// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.

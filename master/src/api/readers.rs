@@ -21,6 +21,9 @@ use crate::view::{ChunkedBody, View};
 
 /// Maximum total size in bytes of old state snapshots that are kept in memory only because slow clients are still
 /// reading responses built from them. Enough for a few copies of a large cluster's state.
+///
+/// A client is slow if it has not finished reading its response after 10 s. This memory does not count towards the HTTP
+/// server's budget for large requests and responses.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
 /// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
 const PACKERS: usize = 4;

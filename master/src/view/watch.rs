@@ -33,6 +33,8 @@ const BATCH_EVENTS: usize = 4096;
 const SINGLE_EVENTS: usize = 8;
 /// Size in bytes of the buffer that keeps published events for subscribers that have not read them yet. All subscribers
 /// share it.
+///
+/// If some subscribers use JSON and some use protobuf, both encodings of an event count.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
 /// cluster.

@@ -126,7 +126,7 @@ mod tests {
         assert!(refused.to_string().contains("more than 16 MiB"), "{refused}");
     }
 
-    /// Regression test: searching such a file took three seconds of CPU time per megabyte.
+    /// Regression test: searching a file full of zip signatures took three seconds of CPU time per megabyte.
     #[test]
     fn stops_searching_a_file_full_of_signatures() {
         // An end record that announces one entry in a list of zero bytes at offset 0.

@@ -20,7 +20,7 @@ const ALL_BYTES: usize = 512 << 10;
 /// Failure to provide a container's secret files.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretFileError {
-    #[error("could not resolve the secret at '{path}'")]
+    #[error("could not resolve the secret for the task's file '{path}'")]
     Secret {
         path: String,
         #[source]

@@ -17,12 +17,17 @@ use crate::output::Output;
 use crate::tasks::Tasks;
 
 /// Maximum memory that the agent uses to store the descriptions of all tasks and executors. A typical task takes 5 KiB.
+///
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
+/// `FrameworkBudget`).
 const ALL_BYTES_MAX: usize = 192 << 20;
 /// Maximum memory that the agent uses to store the descriptions of one framework's tasks and executors.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
 /// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged updates. The limit
 /// bounds the size of the `Register` message, and the number of status updates that the agent resends after
 /// registering.
+///
+/// One principal may use about half of what the other principals leave free; see [`Frameworks::check_count`].
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]

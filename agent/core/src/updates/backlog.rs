@@ -27,6 +27,8 @@ use crate::tasks::{Task, TaskKey, Tasks};
 
 /// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an executor can report for days
 /// while its framework is disconnected.
+///
+/// At the limit, the agent still accepts a terminal update, but removes its `message`, `data` and `labels`.
 const FRAMEWORK_BYTES_MAX: usize = 32 << 20;
 /// Memory limit for the unacknowledged status updates of all frameworks together. Once it is reached, the agent refuses
 /// further updates for frameworks that use more than an equal share of it.

@@ -20,6 +20,8 @@ use crate::sync::{WeakMap, with_permit};
 
 /// Maximum number of running pulls per tenant. There is no global limit, so a slow registry delays only the tenants
 /// that pull from it.
+///
+/// A cancelled pull counts until it has stopped and its host name lookups have ended.
 const PULLS_PER_OWNER: usize = 4;
 
 /// Minimum interval between two progress reports to a request. Reports are throttled because a thousand requests

@@ -89,7 +89,7 @@ impl Server {
         outcome
     }
 
-    /// Returns the state for the next binary and the descriptors that it refers to.
+    /// Returns the state to pass to the next binary, together with the descriptors that this state refers to.
     fn state<'a>(
         &'a self,
         requester: u64,

@@ -19,6 +19,8 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// Limit on the work of parsing all Unicode regular expressions of one framework. One unit is the work of expanding one
 /// character class, such as `\p{L}`.
+///
+/// An expression counts as Unicode if it contains a non-ASCII character or sets the flag `(?u)`.
 const UNICODE_WORK_MAX: usize = 1024;
 
 /// Units of parsing work (see `UNICODE_WORK_MAX`) for one case-insensitive Unicode character class. Such a class is

@@ -8,8 +8,9 @@
 //! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
 //!   receive the unmet part of its own guarantee.
 //!
-//! When a role drops below its limit again, all free resources are considered for the role. Agents whose resources were
-//! withheld for guarantees are remembered. When more becomes available, each pass revisits a few of these agents.
+//! When a role drops below its limit again, all free resources are considered for the role. The allocator also remembers
+//! the agents whose resources it withheld for guarantees. When more resources become free, it tries to offer these
+//! agents again, a few at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -31,6 +31,8 @@ const GUARANTEED_NAMES_MAX: usize = 1000;
 
 /// Maximum number of resources, tasks, executors, frameworks and offers that one UPDATE_QUOTA scans. The master repeats
 /// the whole scan for each role in the call.
+///
+/// A call with a single role is always allowed.
 const WORK_MAX: usize = 5_000_000;
 
 /// Quotas by role. Roles without a quota have no entry.

@@ -10,6 +10,8 @@ const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has
 /// answered all entries.
+///
+/// If a call lists a known task or operation twice, the master answers once.
 const RECONCILED_MAX: usize = 100_000;
 
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
@@ -22,6 +24,9 @@ pub(crate) const LISTED_ROLES_MAX: usize = 10_000;
 /// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a
 /// list, which requires a scan of all ranges and set items that are already in the list. This constant is the maximum
 /// number of ranges and items scanned in total.
+///
+/// A list costs the number of its range and set resources, multiplied by the total number of ranges and items in them.
+/// For example, a task with one `ports` resource of three ranges costs 1 × 3.
 const VALUES_MAX: usize = 1_000_000;
 
 /// Checks the number of entries in a scheduler call, and the size of a message for an executor.

@@ -22,6 +22,9 @@ const RETURNED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration. The limit bounds
 /// the cost of adding up their resources. Tasks that the master already knows do not count, because they were checked
 /// at launch.
+///
+/// The same limit applies to the ranges that the master has accumulated from all registrations of one agent. Beyond it,
+/// the master accepts the agent, but treats newly reported ports as free.
 pub(crate) const USED_RANGES_MAX: usize = 5000;
 
 /// Maximum memory that the tasks in one message from an agent may take once decoded. A correct agent never reports more

@@ -7,6 +7,8 @@ use mezzo_types::{Resources, Value, top_level_role};
 use prost::Message;
 
 /// Maximum size of an agent's resources, including reservations and volumes.
+///
+/// A resource counts as its encoded size, plus 48 bytes for each reservation label.
 pub(crate) const AGENT_RESOURCES_BYTES_MAX: usize = 2 << 20;
 
 /// Maximum number of reservations and volumes on an agent. The master scans all of them for each offer and each task on

@@ -17,6 +17,8 @@ pub(crate) const EXECUTOR_BYTES_MAX: usize = 1 << 20;
 pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
 /// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
+///
+/// Each launch carries a copy of the FrameworkInfo. These copies have a separate limit of the same size.
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
 /// Checks how many resources a task or an executor asks for.

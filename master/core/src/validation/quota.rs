@@ -52,8 +52,8 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
             && resource.revocable.is_none();
         if !plain {
             return Err(format!(
-                "{field} has a reservation, is revocable or sets 'disk': quotas accept only plain \
-                 scalar quantities"
+                "{field} has a reservation, is revocable, or describes a volume or disk source: \
+                 quotas accept only plain scalar quantities"
             ));
         }
         let Some(scalar) = resource.scalar else {

@@ -21,6 +21,9 @@ use crate::size::RESOURCE_NAME_BYTES_MAX;
 ///
 /// At most 102,400 agents fit into this budget. By default, the registry keeps that many unreachable agents before it
 /// prunes the oldest. So the agents of one principal cannot, on their own, push other agents out of the registry.
+///
+/// [`crate::size::of_agent`] computes the memory of an agent. An agent whose record was dropped can register again with
+/// the same id.
 const BYTES_MAX: usize = 1000 << 20;
 
 /// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows

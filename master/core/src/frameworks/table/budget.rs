@@ -21,6 +21,11 @@ use crate::validation::ConstraintsOfRoles;
 
 /// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 500,000 tasks with 1 KiB of description
 /// each.
+///
+/// The budget covers frameworks with their roles and offer constraints ([`FrameworkBytes::new`]), tasks
+/// ([`size::of_task`]), executors, operations, and task statuses larger than 1 KiB. Once it is used up, the master
+/// stores further statuses without their details. Tasks that agents report may fill the budget to twice this size
+/// ([`Frameworks::has_room_for_report`]).
 const BYTES_MAX: usize = 1 << 30;
 
 /// Limits on one agent registration: the number of reported frameworks that the master does not know, and the total
