@@ -61,7 +61,7 @@ pub fn run(mut command: Command) -> Result<()> {
 /// Runs a command and returns its stdout.
 ///
 /// # Errors
-/// When the command cannot be started, does not succeed, or writes no UTF-8.
+/// When the command cannot be started, exits with an error, or prints invalid UTF-8.
 pub fn read(mut command: Command) -> Result<String> {
     let shown = show(&command);
     let output = command.output().with_context(|| format!("cannot start `{shown}`"))?;

@@ -1,4 +1,4 @@
-//! Flags that control browser access to masters and agents, and the host names of a daemon.
+//! Flags that control browser access to a daemon. Also determines the host names that the daemon accepts.
 
 use std::net::IpAddr;
 

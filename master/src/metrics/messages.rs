@@ -10,7 +10,8 @@ use mezzo_telemetry::Readings;
 
 /// Mesos counters that are always 0 in Mezzo.
 const NEVER: [&str; 8] = [
-    // Mesos drops messages until it leads and has recovered; Mezzo does not accept them before that.
+    // Mesos counts the messages that a master discards before it is the leader and has recovered. Mezzo answers such
+    // requests with a redirect or an error, so it discards nothing.
     "master/dropped_messages",
     // Sent only by pre-v1 drivers; v1 frameworks close their stream instead.
     "master/messages_deactivate_framework",

@@ -65,7 +65,7 @@ fn default_containers_inherit_restrictions_from_zygote() {
     check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote(&fixture), first, "the zygote should be reused");
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
-    // other capabilities ("c", which replaces the zygote), or without a seccomp filter ("d").
+    // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
     check(&fixture, "c", 1);
     wait_gone(first);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();

@@ -1,4 +1,4 @@
-//! The reference implementation of a registry, and a token service for it.
+//! Runs Docker's image registry (`docker-registry`) and a token service for the tests.
 
 use std::fs::{self, File};
 use std::process::{Child, Command};
