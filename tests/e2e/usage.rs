@@ -160,7 +160,7 @@ async fn ebpf_counters_are_exact() {
     };
     for (direction, told) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
         let (told, before) = (statistics[told].as_u64().unwrap_or_default(), sum(direction));
-        // The second reading, `told`, may be slightly higher, because a last TCP ACK may have arrived after the first.
+        // `told` may be slightly higher, because a last TCP ACK may have arrived between the two readings.
         assert!((before..before + 1000).contains(&told), "{direction}: {before}, {entry}");
     }
 

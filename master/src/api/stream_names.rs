@@ -40,8 +40,8 @@ impl StreamNames {
             return Ok(named.stream);
         }
         Err(Refusal::BadRequest(format!(
-            "the caller is authenticated as '{}', but another principal opened the subscription that Mesos-Stream-Id \
-             names: send the call as the principal that subscribed",
+            "the caller is authenticated as '{}', but another principal opened the subscription with this \
+             Mesos-Stream-Id; send the call as the principal that subscribed",
             principal.unwrap_or_default()
         )))
     }
