@@ -58,6 +58,9 @@ pub(super) struct Collector {
     /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
     /// those directories (read lock).
     pub(super) layout: RwLock<()>,
+    /// Allows one move of a sandbox at a time. A delayed move keeps the sandbox's parent locked in the kernel, and
+    /// another move must not wait for that parent while it holds `layout`.
+    moving: Mutex<()>,
     changed: Notify,
     turns: Arc<Semaphore>,
     removing: AtomicU64,
@@ -95,6 +98,7 @@ impl Collector {
             interval,
             state: Mutex::default(),
             layout: RwLock::default(),
+            moving: Mutex::default(),
             changed: Notify::new(),
             turns: Arc::new(Semaphore::new(REMOVALS_AT_ONCE)),
             removing: AtomicU64::new(0),
@@ -313,7 +317,7 @@ impl Collector {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         make_private(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
-        let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
+        let _moving = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 // The agent is root, so only the immutable or append-only flag (`chattr`) can cause this error.
@@ -329,6 +333,8 @@ impl Collector {
             Err(error) => return Err(error),
         }
         let Some(runs) = path.parent() else { return Ok(true) };
+        // Lock only after the rename, which any task can delay for hours. All launches need this lock.
+        let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
         let latest = runs.join("latest");
         if fs::read_link(&latest)
             .is_ok_and(|target| target == Path::new(sandbox.container.as_str()))
@@ -515,6 +521,22 @@ mod tests {
         fixture.collect_until("the other", |f| f.collector.removals().succeeded == 2).await;
         assert!(!fixture.work.path().join("slaves/a").exists(), "all parents were empty");
         assert_eq!(fixture.collector.removals().failed, 0);
+    }
+
+    #[test]
+    fn moves_sandbox_without_the_lock_that_launches_need() {
+        let fixture = Fixture::new(AT_ONCE);
+        let of = of("a", "e", "c");
+        let path = fixture.create(&of);
+        std::thread::scope(|scope| {
+            let _launch = fixture.collector.layout.read().unwrap();
+            scope.spawn(|| fixture.collector.move_to_trash(&of, "1.0").unwrap());
+            let began = std::time::Instant::now();
+            while path.exists() {
+                assert!(began.elapsed() < Duration::from_secs(30), "the sandbox should be moved");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        });
     }
 
     /// A 64 MiB tmpfs.
