@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
+use std::thread;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{self, JoinError};
 
 struct Wakeup(Notify);
@@ -43,5 +44,22 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
         };
         drop(permit);
         wakeup.0.notified().await;
+    }
+}
+
+/// Runs `work`, which a task can delay for hours, on a new thread. Many such calls would use up tokio's blocking thread
+/// pool, so the pool is used only if no thread can be started.
+pub(crate) async fn run_on_own_thread(name: &str, work: impl FnOnce() + Clone + Send + 'static) {
+    let (running, ended) = oneshot::channel::<()>();
+    let fallback = work.clone();
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let _running = running;
+        work();
+    });
+    if spawned.is_ok() {
+        // Dropping `running` ends the wait.
+        let _ = ended.await;
+    } else {
+        let _ = task::spawn_blocking(fallback).await;
     }
 }

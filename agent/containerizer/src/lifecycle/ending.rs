@@ -66,7 +66,7 @@ impl ContainerTask {
         self.checks.shutdown().await;
         self.kill().await;
         destroy::destroy(&self.shared, &self.id).await;
-        self.shared.sandboxes.ended(&self.id);
+        self.shared.sandboxes.ended(&self.id).await;
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a
         // container with the same id.
         self.shared.mailboxes.remove(&self.id);

@@ -114,7 +114,8 @@ impl Collector {
         self.state().living.insert(container.clone(), sandbox);
     }
 
-    /// Starts the retention period of an ended container's sandbox. Makes a few file system calls.
+    /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
+    /// kernel: the container may have passed a descriptor of that directory to a task that still runs.
     pub(super) fn ended(&self, container: &ContainerId) {
         let sandbox = self.state().living.remove(container);
         // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
@@ -429,7 +430,9 @@ fn below(path: PathBuf) -> impl Iterator<Item = (String, PathBuf)> {
 mod tests {
     use std::os::unix::fs::symlink;
 
+    use futures::FutureExt;
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
+    use tokio::runtime::Handle;
 
     use super::*;
     use crate::sandbox::Sandbox;
@@ -539,6 +542,16 @@ mod tests {
         });
     }
 
+    #[tokio::test]
+    async fn delayed_end_of_run_does_not_block_the_runtime() {
+        let work = tempfile::tempdir().unwrap();
+        let options = super::super::SandboxOptions::default();
+        let sandboxes = super::super::Sandboxes::start(work.path(), options).unwrap();
+        // This lock stands in for the kernel's lock of the sandbox.
+        let _locked = sandboxes.collector.state();
+        assert!(sandboxes.ended(&"c".into()).now_or_never().is_none());
+    }
+
     /// A 64 MiB tmpfs.
     struct SmallDisk(PathBuf);
 
@@ -640,7 +653,7 @@ mod tests {
                 for run in 0..200 {
                     let of = of("a", "e", &format!("c{maker}-{run}"));
                     sandboxes.create(&of, None).expect("creation should succeed during removals");
-                    sandboxes.ended(&of.container);
+                    Handle::current().block_on(sandboxes.ended(&of.container));
                 }
             })
         });

@@ -14,6 +14,7 @@ use super::log::{LogLimits, LogLocks};
 use super::retention::Retention;
 use super::rotation::Rotation;
 use super::{FileOwner, Sandbox, SandboxError, SandboxId};
+use crate::blocking::run_on_own_thread;
 
 /// Retention and log rotation settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,7 +40,7 @@ impl Default for SandboxOptions {
 #[derive(Clone, Debug)]
 pub struct Sandboxes {
     work_dir: PathBuf,
-    collector: Arc<Collector>,
+    pub(super) collector: Arc<Collector>,
     collecting: Arc<CollectorGuard>,
     rotation: Rotation,
     locks: LogLocks,
@@ -102,9 +103,10 @@ impl Sandboxes {
     }
 
     /// Stops rotation and starts the retention period, once the container has no processes left.
-    pub(crate) fn ended(&self, container: &ContainerId) {
+    pub(crate) async fn ended(&self, container: &ContainerId) {
         self.rotation.forget(container);
-        self.collector.ended(container);
+        let (collector, container) = (Arc::clone(&self.collector), container.clone());
+        run_on_own_thread("sandbox-end", move || collector.ended(&container)).await;
     }
 
     pub fn removals(&self) -> Removals {
