@@ -12,6 +12,7 @@ mod update;
 use std::future;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
@@ -19,6 +20,7 @@ use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use self::output_saver::OutputSaver;
 use crate::checks::Target;
@@ -29,6 +31,9 @@ use crate::{Container, Process, blocking, chain};
 
 pub(crate) use mailbox::{Mailboxes, Message};
 pub(crate) use update::Update;
+
+/// Maximum time by which a resource update delays the kill of its container.
+const UPDATE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// State of a container's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +52,8 @@ pub(crate) struct ContainerTask {
     id: ContainerId,
     sandbox: PathBuf,
     mailbox: mpsc::Receiver<Message>,
+    /// Cancelled as soon as a destroy request is sent to the mailbox.
+    destroy_requested: CancellationToken,
     state: State,
     /// The connection to the launcher over which this container's launch request was sent.
     launcher: Weak<LauncherClient>,
@@ -68,8 +75,10 @@ pub(crate) struct ContainerTask {
 impl ContainerTask {
     /// Creates the supervisor of a container. Returns `None` if the container already has a supervisor.
     pub(crate) fn new(shared: &Arc<Shared>, id: ContainerId, sandbox: PathBuf) -> Option<Self> {
+        let destroy_requested = CancellationToken::new();
         Some(ContainerTask {
-            mailbox: shared.mailboxes.add(id.clone())?,
+            mailbox: shared.mailboxes.add(id.clone(), destroy_requested.clone())?,
+            destroy_requested,
             shared: Arc::clone(shared),
             id,
             sandbox,
@@ -221,7 +230,21 @@ impl ContainerTask {
             }
         };
         let apply = update.apply(Arc::clone(&self.shared), self.id.clone());
-        let applied = blocking::run_limited(apply, permits).await;
+        let applying = blocking::run_limited(apply, permits);
+        // The container's own processes may hold the lock that the update waits for. The kill must therefore not wait
+        // for the update.
+        let (requested, id, shared) = (&self.destroy_requested, &self.id, &self.shared);
+        let kill_on_request = async {
+            requested.cancelled().await;
+            tokio::time::sleep(UPDATE_GRACE_PERIOD).await;
+            // Ignore an error: the destroy request kills the container again, and logs failures.
+            let _ = shared.containers.get(id).map(|container| container.cgroup.kill());
+            future::pending().await
+        };
+        let applied = tokio::select! {
+            applied = applying => applied,
+            never = kill_on_request => never,
+        };
         let result =
             applied.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
         if let Err(error) = &result {

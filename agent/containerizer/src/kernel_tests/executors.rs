@@ -1,6 +1,9 @@
 //! Tests of executor containers, whose resources change while they run.
 
+use async_trait::async_trait;
+
 use super::*;
+use crate::isolators::BoxError;
 
 pub(super) fn executor(id: &str, line: &str) -> ContainerSpec {
     let mut of = v1::ExecutorInfo {
@@ -124,6 +127,36 @@ async fn reports_failed_update() {
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
     f.containers.destroy(&"e1".into());
+    assert_eq!(f.exited().await, CommandExit::Status(9));
+    f.destroyed("e1").await;
+    f.finish().await;
+}
+
+/// Delays updates until the container's processes have ended, like an executor that keeps its sandbox locked.
+#[derive(Debug)]
+struct BlockedUpdates;
+
+#[async_trait]
+impl Isolator for BlockedUpdates {
+    fn name(&self) -> &'static str {
+        "blocked-updates"
+    }
+
+    async fn update(&self, container: &Container) -> Result<(), BoxError> {
+        container.cgroup.wait_empty(WAIT_TIMEOUT * 2).await?;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn destroy_kills_executor_that_blocks_its_update() {
+    let additional: Vec<Arc<dyn Isolator>> = vec![Arc::new(BlockedUpdates)];
+    let mut f = Fixture::with(IsolationOptions { additional, ..Default::default() }).await;
+    f.containers.launch(executor("e1", "sleep 1000"));
+    f.started().await;
+    f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
+    f.containers.destroy(&"e1".into());
+    assert!(matches!(f.event().await, ContainerEvent::Updated { grant: 1, .. }));
     assert_eq!(f.exited().await, CommandExit::Status(9));
     f.destroyed("e1").await;
     f.finish().await;

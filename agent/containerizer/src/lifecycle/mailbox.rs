@@ -7,6 +7,7 @@ use mezzo_agent_container::{Check, CommandExit};
 use mezzo_agent_launcher::{ClientError, Event, Failure};
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::Update;
 use crate::Process;
@@ -40,7 +41,8 @@ pub(crate) struct Mailboxes(Arc<Mutex<Table>>);
 
 #[derive(Debug, Default)]
 struct Table {
-    known: HashMap<ContainerId, mpsc::Sender<Message>>,
+    /// Each container's mailbox, and the token that a destroy request cancels.
+    known: HashMap<ContainerId, (mpsc::Sender<Message>, CancellationToken)>,
     /// Launcher events that arrived during recovery, for containers that have no mailbox yet.
     early: HashMap<ContainerId, Vec<Message>>,
     /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
@@ -50,8 +52,13 @@ struct Table {
 }
 
 impl Mailboxes {
-    /// Creates the mailbox of a container. Returns `None` if it exists already.
-    pub(crate) fn add(&self, id: ContainerId) -> Option<mpsc::Receiver<Message>> {
+    /// Creates the mailbox of a container. Returns `None` if it exists already. Sending [`Message::Destroy`] also cancels
+    /// `destroy_requested`.
+    pub(crate) fn add(
+        &self,
+        id: ContainerId,
+        destroy_requested: CancellationToken,
+    ) -> Option<mpsc::Receiver<Message>> {
         let mut table = self.lock();
         if table.known.contains_key(&id) {
             return None;
@@ -63,7 +70,7 @@ impl Mailboxes {
         if table.lost && !table.settled {
             push(&mailbox, Message::LauncherLost);
         }
-        table.known.insert(id, mailbox);
+        table.known.insert(id, (mailbox, destroy_requested));
         Some(receiver)
     }
 
@@ -80,10 +87,12 @@ impl Mailboxes {
 
     /// Returns `false` if the container is unknown or does not accept the message.
     pub(crate) fn send(&self, id: &str, message: Message) -> bool {
-        match self.lock().known.get(id) {
-            Some(mailbox) => push(mailbox, message),
-            None => false,
+        let table = self.lock();
+        let Some((mailbox, destroy_requested)) = table.known.get(id) else { return false };
+        if matches!(message, Message::Destroy) {
+            destroy_requested.cancel();
         }
+        push(mailbox, message)
     }
 
     /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later if the container has
@@ -93,7 +102,7 @@ impl Mailboxes {
         match table.known.get(id.as_str()) {
             // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
             // events.
-            Some(mailbox) => {
+            Some((mailbox, _)) => {
                 push(mailbox, message);
             }
             None if table.settled => {}
@@ -104,7 +113,7 @@ impl Mailboxes {
     fn report_launcher_lost(&self) {
         let mut table = self.lock();
         table.lost = true;
-        for mailbox in table.known.values() {
+        for (mailbox, _) in table.known.values() {
             push(mailbox, Message::LauncherLost);
         }
     }
