@@ -8,8 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::{self, JoinError};
+
+/// Number of calls of [`run_delayable`] that may use the pool at the same time. A thread of the pool is cheaper than a
+/// new thread.
+const DELAYABLE_IN_POOL: usize = 32;
 
 struct Wakeup(Notify);
 
@@ -47,19 +51,27 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
     }
 }
 
-/// Runs `work`, which a task can delay for hours, on a new thread. Many such calls would use up tokio's blocking thread
-/// pool, so the pool is used only if no thread can be started.
-pub(crate) async fn run_on_own_thread(name: &str, work: impl FnOnce() + Clone + Send + 'static) {
+/// Runs `work`, which a task can delay for hours. Many such calls would use up tokio's blocking thread pool, so calls
+/// beyond [`DELAYABLE_IN_POOL`] get a new thread, if one can be started.
+pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) {
+    static IN_POOL: Semaphore = Semaphore::const_new(DELAYABLE_IN_POOL);
     let (running, ended) = oneshot::channel::<()>();
-    let fallback = work.clone();
-    let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let _running = running;
+    let permit = IN_POOL.try_acquire().ok();
+    if permit.is_none() {
+        let work = work.clone();
+        let spawned = thread::Builder::new().spawn(move || {
+            // Dropping `running` ends the wait.
+            let _running = running;
+            work();
+        });
+        if spawned.is_ok() {
+            let _ = ended.await;
+            return;
+        }
+    }
+    let in_pool = task::spawn_blocking(move || {
+        let _permit = permit;
         work();
     });
-    if spawned.is_ok() {
-        // Dropping `running` ends the wait.
-        let _ = ended.await;
-    } else {
-        let _ = task::spawn_blocking(fallback).await;
-    }
+    let _ = in_pool.await;
 }

@@ -14,7 +14,7 @@ use super::log::{LogLimits, LogLocks};
 use super::retention::Retention;
 use super::rotation::Rotation;
 use super::{FileOwner, Sandbox, SandboxError, SandboxId};
-use crate::blocking::run_on_own_thread;
+use crate::blocking::run_delayable;
 
 /// Retention and log rotation settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -106,7 +106,7 @@ impl Sandboxes {
     pub(crate) async fn ended(&self, container: &ContainerId) {
         self.rotation.forget(container);
         let (collector, container) = (Arc::clone(&self.collector), container.clone());
-        run_on_own_thread("sandbox-end", move || collector.ended(&container)).await;
+        run_delayable(move || collector.ended(&container)).await;
     }
 
     pub fn removals(&self) -> Removals {
