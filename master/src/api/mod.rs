@@ -11,6 +11,7 @@ mod form;
 pub(crate) mod idle;
 mod legacy_operator;
 mod masters_service;
+mod metrics;
 mod operator;
 mod operator_grpc;
 mod operator_service;

@@ -28,10 +28,10 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
     })
 }
 
-/// Drops all fields except `type` from a state read or SUBSCRIBE, which use no other field. These calls may wait in a
-/// queue without counting against the memory budget, so a client could otherwise use up memory by padding them.
+/// Drops all fields except `type` from a state read, GET_METRICS or SUBSCRIBE, which use no other field. These calls
+/// may wait in a queue, so a client could otherwise use up memory by padding them.
 pub(super) fn without_unused_fields(call: Call) -> Call {
-    match read_of(&call).is_some() || call.r#type() == Type::Subscribe {
+    match read_of(&call).is_some() || matches!(call.r#type(), Type::Subscribe | Type::GetMetrics) {
         true => Call { r#type: call.r#type, ..Call::default() },
         false => call,
     }

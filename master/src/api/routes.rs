@@ -11,8 +11,10 @@ use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
 use mezzo_store::Store;
+use mezzo_telemetry::Metrics;
 use tonic::service::Routes;
 
+use super::metrics::scrape;
 use super::{
     Context, agent_link, allocation_service, endpoints, files, legacy_operator, masters_service,
     operator, operator_service::OperatorService, scheduler_grpc, scheduler_http,
@@ -84,8 +86,14 @@ async fn dispatch(context: Context, request: Request) -> Response {
     match path {
         "/health" => health(&context.store),
         "/version" => json(operator::version_json().to_string(), &request),
-        "/metrics" => open_metrics(context.metrics.render_prometheus()),
-        "/metrics/snapshot" => json(context.metrics.render_snapshot(), &request),
+        "/metrics" => match scrape(&context.metrics, Metrics::render_prometheus).await {
+            Ok(text) => open_metrics(text),
+            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
+        },
+        "/metrics/snapshot" => match scrape(&context.metrics, Metrics::render_snapshot).await {
+            Ok(text) => json(text, &request),
+            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
+        },
         "/redirect" => redirect(&context),
         _ if under(path, "/api/v1/scheduler") => {
             post(request, |request| scheduler_http::handle(context, request)).await

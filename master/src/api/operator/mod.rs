@@ -175,7 +175,7 @@ async fn carry_out(
     let kind = Type::try_from(number).unwrap_or(Type::Unknown);
     let mut response = match kind {
         Type::GetHealth | Type::GetVersion | Type::GetMetrics | Type::GetMaster => {
-            reads::answer(context, kind)?
+            reads::answer(context, kind).await?
         }
         Type::GetWeights
         | Type::GetQuota

@@ -4,12 +4,14 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::Response;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response::{GetHealth, GetMaster, GetMetrics, GetVersion};
+use mezzo_telemetry::Metrics;
 
 use super::{CallError, MESOS_VERSION, not_answered};
 use crate::api::Context;
+use crate::api::metrics::scrape;
 
 /// Answers GET_HEALTH, GET_VERSION, GET_METRICS or GET_MASTER.
-pub(super) fn answer(context: &Context, kind: Type) -> Result<Response, CallError> {
+pub(super) async fn answer(context: &Context, kind: Type) -> Result<Response, CallError> {
     let empty = Response::default();
     let response = match kind {
         Type::GetHealth => {
@@ -18,7 +20,8 @@ pub(super) fn answer(context: &Context, kind: Type) -> Result<Response, CallErro
         }
         Type::GetVersion => Response { get_version: Some(version()), ..empty },
         Type::GetMetrics => {
-            Response { get_metrics: Some(GetMetrics { metrics: metrics(context) }), ..empty }
+            let metrics = scrape(&context.metrics, to_proto).await?;
+            Response { get_metrics: Some(GetMetrics { metrics }), ..empty }
         }
         Type::GetMaster => Response {
             get_master: Some(GetMaster {
@@ -39,9 +42,8 @@ fn version() -> GetVersion {
     }
 }
 
-fn metrics(context: &Context) -> Vec<v1::Metric> {
-    context
-        .metrics
+fn to_proto(metrics: &Metrics) -> Vec<v1::Metric> {
+    metrics
         .snapshot()
         .into_iter()
         .map(|(name, value)| v1::Metric { name, value: Some(value) })
