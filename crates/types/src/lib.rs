@@ -69,8 +69,8 @@ pub use resource::{
 pub use resources::{RESOURCES_MAX, Resources};
 pub use resources_text::{ParseResourcesError, RESOURCES_SYNTAX_HINT};
 pub use role::{
-    RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole, role_and_ancestors,
-    top_level_role, validate_role,
+    ROLE_BYTES_MAX, RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole,
+    role_and_ancestors, top_level_role, validate_role,
 };
 pub use scalar::{Scalar, ScalarError};
 pub use secrets::HasSecrets;

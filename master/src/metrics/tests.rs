@@ -300,6 +300,15 @@ fn long_framework_name_is_truncated() {
 }
 
 #[test]
+fn role_metrics_are_omitted_if_the_names_of_ancestors_are_too_long() {
+    for (role, reported) in [("a/b".to_owned(), 2), (format!("{}/b/c", "a".repeat(1000)), 0)] {
+        let mut rig = Rig::new();
+        rig.people("f", &format!("cpus({role}):1"));
+        assert_eq!(rig.view.role_figures(2).iter().filter(|of| of.name != "*").count(), reported);
+    }
+}
+
+#[test]
 fn deactivated_agent_counts_as_inactive() {
     use mezzo_master_core::OperatorCommand;
 

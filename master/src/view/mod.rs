@@ -40,6 +40,7 @@ mod tests;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_master_core::ViewChange;
+use mezzo_types::ROLE_BYTES_MAX;
 
 pub(crate) use endpoints::{MasterFacts, TasksQuery};
 pub(crate) use event::heartbeat;
@@ -128,13 +129,13 @@ impl View {
     }
 
     /// Returns metric values for roles with frameworks, resources or a quota; empty if there are more than
-    /// `most` roles.
+    /// `most` roles, or if the names of the roles and their ancestors are longer than those of `most` flat roles can be.
     pub(crate) fn role_figures(&self, most: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
             let state = self.lock();
             (state.roles.clone(), Arc::clone(&state.quotas))
         };
-        if roles.len() > most {
+        if roles.len() > most || roles.name_bytes() > most.saturating_mul(ROLE_BYTES_MAX) {
             return Vec::new();
         }
         let all = roles.with_ancestors(quotas.keys().map(String::as_str));

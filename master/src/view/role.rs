@@ -53,6 +53,12 @@ impl Roles {
         self.by_name.len()
     }
 
+    /// Returns the total length of the names of all roles and their ancestors. An ancestor counts once for each role
+    /// below it.
+    pub(super) fn name_bytes(&self) -> usize {
+        self.by_name.keys().flat_map(|role| role_and_ancestors(role)).map(str::len).sum()
+    }
+
     fn change(&mut self, role: &str, change: impl FnOnce(&mut RoleUse)) {
         if !self.by_name.contains_key(role) {
             self.by_name.insert(role.into(), Arc::default());
