@@ -19,7 +19,7 @@ mod registrar;
 mod tests;
 
 use mezzo_http_server::ConnectionLimiter;
-use mezzo_master_core::Statistics;
+use mezzo_master_core::{MessageCounts, Statistics};
 use mezzo_proto::v1::TaskState;
 use mezzo_store::Store;
 use mezzo_telemetry::{Families, Labels, Metrics, Readings, Timer};
@@ -31,6 +31,10 @@ pub(crate) use registrar::{Meters, register_log, register_registry};
 
 use crate::clock::Clock;
 use crate::leader::handle::Queues;
+
+/// Maximum number of principals for which per-principal metrics are reported. Without authentication, each framework
+/// can claim a new principal.
+const PRINCIPALS_MAX: usize = 4096;
 
 /// Non-terminal task states, reported as gauges.
 const NOW: [(TaskState, &str); 5] = [
@@ -169,7 +173,7 @@ fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
 /// Reports received and processed calls per principal. The difference is the number of calls that a rate limit has
 /// queued or dropped (`docs/framework-rate-limiting.md` of Mesos).
 fn read_messages(statistics: &Statistics, readings: &mut Readings) {
-    for (principal, counts) in statistics.messages.iter() {
+    for (principal, counts) in message_counts(statistics) {
         let name = |what: &str| format!("frameworks/{principal}/{what}");
         readings.counter(name("messages_received"), counts.received());
         readings.counter(name("messages_processed"), counts.processed());
@@ -178,11 +182,18 @@ fn read_messages(statistics: &Statistics, readings: &mut Readings) {
 
 /// Like [`read_messages`], with the principal as a Prometheus label.
 fn read_message_families(statistics: &Statistics, families: &mut Families) {
-    for (principal, counts) in statistics.messages.iter() {
+    for (principal, counts) in message_counts(statistics) {
         let labels = Labels::new([("principal", principal.as_str())]);
         families.counter("framework_messages_received", &labels, counts.received() as f64);
         families.counter("framework_messages_processed", &labels, counts.processed() as f64);
     }
+}
+
+/// Returns the call counters of each principal, or nothing if there are more than [`PRINCIPALS_MAX`] principals.
+fn message_counts(statistics: &Statistics) -> impl Iterator<Item = (&String, &MessageCounts)> {
+    let all = &statistics.messages;
+    let reported = if all.len() > PRINCIPALS_MAX { 0 } else { all.len() };
+    all.iter().take(reported).map(|(principal, counts)| (principal, &**counts))
 }
 
 fn at<T: Copy + Default>(by_state: &[T; 14], state: TaskState) -> T {

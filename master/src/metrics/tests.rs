@@ -1,6 +1,7 @@
 //! Tests of metric names and values.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_master_allocator::{AllocatorConfig, HierarchicalAllocator};
@@ -251,7 +252,7 @@ fn terminal_state_counters_use_mesos_names() {
         v1::task_status::Source::Agent as i32,
         v1::task_status::Reason::AgentRemoved as i32,
     );
-    statistics.endings = std::sync::Arc::new(BTreeMap::from([(key, std::sync::Arc::default())]));
+    statistics.endings = Arc::new(BTreeMap::from([(key, Arc::default())]));
     let metrics = Metrics::new();
     metrics.source(move |readings| messages::read(&statistics, readings));
     assert_eq!(metrics.snapshot()["master/task_lost/source_slave/reason_slave_removed"], 0.0);
@@ -305,6 +306,17 @@ fn role_metrics_are_omitted_if_the_names_of_ancestors_are_too_long() {
         let mut rig = Rig::new();
         rig.people("f", &format!("cpus({role}):1"));
         assert_eq!(rig.view.role_figures(2).iter().filter(|of| of.name != "*").count(), reported);
+    }
+}
+
+#[test]
+fn principal_metrics_are_omitted_if_there_are_too_many_principals() {
+    let rig = Rig::new();
+    for (principals, is_reported) in [(PRINCIPALS_MAX, true), (PRINCIPALS_MAX + 1, false)] {
+        let messages = (0..principals).map(|number| (format!("p{number}"), Arc::default()));
+        rig.statistics.send_modify(|statistics| statistics.messages = Arc::new(messages.collect()));
+        assert_eq!(rig.snapshot().contains_key("frameworks/p0/messages_received"), is_reported);
+        assert_eq!(rig.metrics.render_prometheus().contains(r#"principal="p0""#), is_reported);
     }
 }
 
