@@ -11,6 +11,7 @@
 //! | `disconnected` | disconnection and failover timeouts |
 //! | `removal` | permanent removal |
 //! | `unattended` | frameworks that run without a scheduler |
+//! | `unclaimed` | frameworks that are known only from the reports of agents |
 
 mod calls;
 mod disconnected;
@@ -21,6 +22,7 @@ mod subscribe;
 mod table;
 mod throttle;
 mod unattended;
+mod unclaimed;
 
 pub(crate) use self::full_disk::FullDiskWrites;
 pub(crate) use self::subscribe::options;

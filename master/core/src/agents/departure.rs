@@ -65,6 +65,7 @@ impl Master {
             (state, reason)
         });
         self.end_operations(&agent, Some((OperationState::OperationGoneByOperator, &message)));
+        self.prune_unclaimed_frameworks(now);
         self.send_agent_lost(id, position);
         self.remember_gone(info, now.unix_ns);
         if let Some(link) = link {
@@ -96,6 +97,7 @@ impl Master {
         let lost = (TaskState::TaskLost, Reason::AgentRemoved);
         self.end_tasks(now, &agent, position, message, |_| lost);
         self.end_operations(&agent, Some((OperationState::OperationUnknown, message)));
+        self.prune_unclaimed_frameworks(now);
         Some(position)
     }
 

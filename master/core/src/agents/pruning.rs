@@ -25,7 +25,7 @@ impl Master {
         self.timers.set(due, Timer::RegistryGc);
     }
 
-    /// Prunes the agents that exceed the age or count limit.
+    /// Prunes the agents that exceed the age or count limit, and idle frameworks that only agents have reported.
     pub(crate) fn prune_registry(&mut self, now: Now) {
         self.agents.prune_budgets(now);
         let unreachable = self.expired(now, self.agents.unreachable());
@@ -39,6 +39,7 @@ impl Master {
             self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
             self.output.view(ViewChange::AgentRemoved(id));
         }
+        self.prune_unclaimed_frameworks(now);
         if more {
             self.timers.set(now.plus(NEXT_PASS), Timer::RegistryGc);
         } else {

@@ -70,7 +70,7 @@ impl Master {
 
     /// Returns whether the framework has no running tasks, executors or operations. Unacknowledged terminal updates do
     /// not count.
-    fn runs_nothing(&self, framework: &Framework) -> bool {
+    pub(super) fn runs_nothing(&self, framework: &Framework) -> bool {
         framework.executors().is_empty()
             && framework.tasks().iter().all(|task| is_terminal(task.state))
             && self.operations.have_ended(framework.operations.iter())

@@ -15,6 +15,7 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position, Quantities, ResourceName, Scalar};
 use prost::Message;
 
+use super::unclaimed::NEVER_SUBSCRIBED;
 use crate::authorization::{may_subscribe, put_principal};
 use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
 use crate::input::StreamId;
@@ -54,18 +55,18 @@ impl Master {
         match &info.id {
             None => {
                 let (id, position) = self.next_framework_id(now);
-                self.admit(now, id.clone(), *subscribe, principal, constraints);
+                self.admit(now, id.clone(), *subscribe, principal, constraints, now.unix_ns);
                 self.connect(now, &id, stream, position);
             }
             Some(id) => {
                 let id = FrameworkId::from(id);
                 if self.frameworks.contains(&id) {
-                    self.assign_principal(now, &id, principal);
+                    self.claim(now, &id, principal);
                     self.resubscribe(now, &id, *subscribe, constraints);
                 } else {
                     // The id is unknown, for example because the registry was lost or restored from a backup. Mesos
                     // also admits such a framework.
-                    self.admit(now, id.clone(), *subscribe, principal, constraints);
+                    self.admit(now, id.clone(), *subscribe, principal, constraints, now.unix_ns);
                 }
                 self.connect(now, &id, stream, Position(0));
             }
@@ -138,7 +139,7 @@ impl Master {
         Ok(constraints)
     }
 
-    /// Adds an unknown framework in the disconnected state.
+    /// Adds an unknown framework in the disconnected state. `since_unix_ns` is the registration time to store.
     fn admit(
         &mut self,
         now: Now,
@@ -146,11 +147,12 @@ impl Master {
         subscribe: call::Subscribe,
         principal: Option<String>,
         constraints: ConstraintsOfRoles,
+        since_unix_ns: i64,
     ) {
         self.skip_framework_id(now, &id);
         let mut info = subscribe.framework_info;
         info.id = Some((&id).into());
-        let admitted = self.persist_framework(now, &info, principal.as_deref());
+        let admitted = self.persist_framework(since_unix_ns, &info, principal.as_deref());
         let mut framework = Framework::new(id, info, principal, &constraints);
         framework.admitted = admitted;
         let options = options(framework.info(), &subscribe.suppressed_roles, constraints);
@@ -168,20 +170,30 @@ impl Master {
         floor: Duration,
     ) -> Position {
         let subscribe = call::Subscribe { framework_info: info, ..call::Subscribe::default() };
-        self.admit(now, id.clone(), subscribe, None, ConstraintsOfRoles::default());
+        self.admit(
+            now,
+            id.clone(),
+            subscribe,
+            None,
+            ConstraintsOfRoles::default(),
+            NEVER_SUBSCRIBED,
+        );
         self.allocator.deactivate_framework(id);
         self.start_failover(now, id, floor);
         self.view_framework(id);
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
     }
 
-    /// Makes `principal` the owner of a framework that has no owner, because it subscribed before authentication was
-    /// enabled.
-    fn assign_principal(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
-        let Some(principal) = principal else { return };
-        let Some(framework) = self.frameworks.assign_principal(id, &principal) else { return };
+    /// Records the first subscription of an unclaimed framework. Also makes `principal` the owner of a framework that
+    /// has no owner, because it is unclaimed or subscribed before authentication was enabled.
+    fn claim(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
+        let has_new_owner = principal
+            .as_deref()
+            .is_some_and(|principal| self.frameworks.assign_principal(id, principal).is_some());
+        let framework = self.frameworks.get(id).filter(|of| has_new_owner || of.is_unclaimed());
+        let Some(framework) = framework else { return };
         let info = framework.info().clone();
-        let admitted = self.persist_framework(now, &info, Some(&principal));
+        let admitted = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.admitted = admitted;
         }
@@ -230,7 +242,7 @@ impl Master {
             return admitted;
         }
         let principal = framework.principal().map(str::to_owned);
-        let position = self.persist_framework(now, &info, principal.as_deref());
+        let position = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.admitted = position;
         }
@@ -258,7 +270,7 @@ impl Master {
 
     fn persist_framework(
         &mut self,
-        now: Now,
+        since_unix_ns: i64,
         info: &v1::FrameworkInfo,
         principal: Option<&str>,
     ) -> Position {
@@ -266,7 +278,7 @@ impl Master {
             framework: Some(FrameworkRecord {
                 info: Some(info.clone()),
                 state: framework_record::State::Active as i32,
-                since_unix_ns: now.unix_ns,
+                since_unix_ns,
                 principal: principal.unwrap_or_default().to_owned(),
             }),
         }))
@@ -283,7 +295,7 @@ impl Master {
         framework.heartbeat_due_ns = due;
         framework.recovered = false;
         match framework.registered_unix_ns {
-            0 => framework.registered_unix_ns = now.unix_ns,
+            NEVER_SUBSCRIBED => framework.registered_unix_ns = now.unix_ns,
             _ => framework.reregistered_unix_ns = Some(now.unix_ns),
         }
         let failover_due = framework.failover_due_ns.take();

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, framework_info, resources, task};
 use crate::LinkId;
 
 /// Registers the agent `c-S<number>` with the lists in `register`, and returns the master's messages.
-fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToAgent> {
+pub(super) fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToAgent> {
     let info = register.agent_info.get_or_insert_default();
     info.id = Some(v1::AgentId { value: format!("c-S{number}") });
     info.resources = resources("cpus:100;mem:1024;ports:[1-60000]");
@@ -19,7 +19,7 @@ fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToA
     cluster.take_messages(link)
 }
 
-fn listed(framework: &str, info: &v1::TaskInfo) -> AgentTask {
+pub(super) fn listed(framework: &str, info: &v1::TaskInfo) -> AgentTask {
     let task_info = info.encode_to_vec().into();
     AgentTask { framework_id: framework.to_owned(), task_info, latest: None }
 }

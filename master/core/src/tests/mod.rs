@@ -28,5 +28,6 @@ mod statistics;
 mod stored_values;
 mod throttle;
 mod unattended;
+mod unclaimed;
 mod unreachable;
 mod updates;

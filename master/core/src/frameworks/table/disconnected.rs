@@ -18,12 +18,19 @@ pub(crate) const DISCONNECTED_MAX: usize = 1000;
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedFrameworks {
     by_principal: BTreeMap<Option<String>, BTreeSet<(u64, FrameworkId)>>,
+    /// Frameworks that are known only from the reports of agents. They do not count towards the limit, so that an agent
+    /// cannot evict other frameworks by inventing frameworks.
+    unclaimed: BTreeSet<FrameworkId>,
 }
 
 impl DisconnectedFrameworks {
     pub(super) fn add(&mut self, since_ns: u64, framework: &mut Framework) {
         self.remove(framework);
         framework.disconnected_ns = Some(since_ns);
+        if framework.is_unclaimed() {
+            self.unclaimed.insert(framework.id.clone());
+            return;
+        }
         let others = self.by_principal.entry(framework.principal.clone()).or_default();
         others.insert((since_ns, framework.id.clone()));
     }
@@ -31,6 +38,7 @@ impl DisconnectedFrameworks {
     /// Removes a framework that reconnected or completed.
     pub(super) fn remove(&mut self, framework: &mut Framework) {
         let Some(since) = framework.disconnected_ns.take() else { return };
+        self.unclaimed.remove(&framework.id);
         let Some(others) = self.by_principal.get_mut(&framework.principal) else { return };
         others.remove(&(since, framework.id.clone()));
         if others.is_empty() {
@@ -40,6 +48,11 @@ impl DisconnectedFrameworks {
 }
 
 impl Frameworks {
+    /// Returns the frameworks that are known only from the reports of agents.
+    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = &Framework> {
+        self.disconnected.unclaimed.iter().filter_map(|id| self.by_id.get(id))
+    }
+
     /// If the principal has more than `DISCONNECTED_MAX` disconnected frameworks, returns all of them in order of
     /// disconnection. Otherwise returns nothing.
     pub(crate) fn surplus_disconnected(

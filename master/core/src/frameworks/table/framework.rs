@@ -40,6 +40,7 @@ pub(crate) struct Framework {
     pub(super) disconnected_ns: Option<u64>,
     /// True if the framework is known from the registry or from an agent, and has not subscribed to this master yet.
     pub(in crate::frameworks) recovered: bool,
+    /// Time of the first subscription, or 0 if the framework has never subscribed.
     pub(in crate::frameworks) registered_unix_ns: i64,
     /// Time of the latest resubscription, if any.
     pub(in crate::frameworks) reregistered_unix_ns: Option<i64>,

@@ -1,0 +1,86 @@
+//! Frameworks that are known only from the reports of agents.
+
+use mezzo_proto::internal::v1::Register;
+use mezzo_proto::v1;
+
+use super::agent_reports::{listed, report};
+use super::cluster::{Cluster, config, framework_info, task};
+use crate::frameworks::DISCONNECTED_MAX;
+use crate::{Input, RequestId};
+
+fn info(id: &str) -> v1::FrameworkInfo {
+    let id = Some(v1::FrameworkId { value: id.to_owned() });
+    v1::FrameworkInfo { id, failover_timeout: Some(1e9), ..framework_info(true) }
+}
+
+/// Registers the agent `c-S<number>` with one task for each framework in `ids`.
+fn report_frameworks(cluster: &mut Cluster, number: u64, ids: &[impl AsRef<str>]) {
+    let task = task(&format!("t{number}"), "", "cpus:0.01");
+    let frameworks = ids.iter().map(|id| info(id.as_ref())).collect();
+    let tasks = ids.iter().map(|id| listed(id.as_ref(), &task)).collect();
+    report(cluster, number, Register { frameworks, tasks, ..Register::default() });
+}
+
+fn mark_gone(cluster: &mut Cluster, number: u64) {
+    let agent = format!("c-S{number}").into();
+    cluster.input(Input::MarkAgentGone { request: RequestId(number), agent });
+}
+
+fn stored(cluster: &Cluster) -> Vec<&str> {
+    cluster.registry.frameworks.keys().map(|id| id.as_str()).collect()
+}
+
+#[test]
+fn forgets_unclaimed_frameworks_with_their_last_agent() {
+    for fails_over in [false, true] {
+        let mut cluster = Cluster::new();
+        report_frameworks(&mut cluster, 0, &["dropped"]);
+        report_frameworks(&mut cluster, 0, &["invented", "shared"]);
+        report_frameworks(&mut cluster, 1, &["shared"]);
+        if fails_over {
+            cluster = cluster.fail_over();
+        }
+        mark_gone(&mut cluster, 0);
+        assert_eq!(stored(&cluster), ["shared"]);
+        mark_gone(&mut cluster, 1);
+        assert!(stored(&cluster).is_empty());
+        assert_eq!(cluster.master.frameworks.count(), (0, 0));
+        let (_, id) = cluster.framework(info("shared"));
+        assert_eq!(id.value, "shared", "the id should not be banned");
+        cluster.fail_over();
+    }
+}
+
+#[test]
+fn prunes_unclaimed_frameworks_that_their_agent_no_longer_reports() {
+    let mut cluster = Cluster::new();
+    report_frameworks(&mut cluster, 0, &["dropped", "kept"]);
+    report_frameworks(&mut cluster, 0, &["kept"]);
+    cluster.advance(config().registry_gc_interval);
+    assert_eq!(stored(&cluster), ["kept"]);
+}
+
+#[test]
+fn keeps_a_reported_framework_once_it_has_subscribed() {
+    for principal in [None, Some("ann")] {
+        let mut cluster = Cluster::new();
+        report_frameworks(&mut cluster, 0, &["restored"]);
+        let mut cluster = cluster.fail_over();
+        cluster.subscribe_as(principal, info("restored"));
+        assert_eq!(cluster.master.frameworks.count(), (1, 0));
+        assert_eq!(cluster.registry.placements.len(), 1);
+        let mut cluster = cluster.fail_over();
+        mark_gone(&mut cluster, 0);
+        assert_eq!(stored(&cluster), ["restored"]);
+    }
+}
+
+#[test]
+fn unclaimed_frameworks_do_not_evict_disconnected_frameworks() {
+    let mut cluster = Cluster::new();
+    let invented = Vec::from_iter((0..DISCONNECTED_MAX).map(|number| format!("f{number}")));
+    report_frameworks(&mut cluster, 0, &invented);
+    let (stream, id) = cluster.framework(framework_info(true));
+    cluster.input(Input::StreamClosed { stream });
+    assert!(cluster.master.frameworks.contains(&id.value));
+}
