@@ -56,7 +56,8 @@ pub enum CheckOutcome {
     Connected(bool),
     /// The probe timed out, was killed by a signal or got no response. Counts as a failure of the check.
     Failed(String),
-    /// The agent could not run the probe. Does not count as a failure of the check.
+    /// The agent could not run the probe, or a resource that all tasks share was exhausted. Does not count as a failure
+    /// of the check.
     Unavailable(String),
 }
 

@@ -6,6 +6,7 @@ mod escapes;
 mod executors;
 mod isolators;
 mod leftover_memory;
+mod process_limit;
 mod sample_isolator;
 mod survival;
 

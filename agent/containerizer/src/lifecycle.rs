@@ -15,7 +15,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
+use mezzo_agent_container::{
+    Check, CheckKind, CheckOutcome, ContainerEvent, LaunchStage, Limitation,
+};
 use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
@@ -23,7 +25,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::output_saver::OutputSaver;
-use crate::checks::Target;
+use crate::cgroups::RefusedForks;
+use crate::checks::{Target, excuse_failure};
 use crate::launch::LaunchError;
 use crate::process::ExitWatch;
 use crate::shared::Shared;
@@ -67,6 +70,8 @@ pub(crate) struct ContainerTask {
     /// left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
+    /// Counts of refused forks at the previous failure of the health check.
+    refused_forks: Arc<RefusedForks>,
     /// Signals that arrived before the command started. They are sent once the command runs.
     deferred_signals: Vec<i32>,
     deferred_updates: Vec<Update>,
@@ -89,6 +94,7 @@ impl ContainerTask {
             limitation_reported: false,
             last_output: None,
             checks: JoinSet::new(),
+            refused_forks: Arc::default(),
             deferred_signals: Vec::new(),
             deferred_updates: Vec::new(),
         })
@@ -202,12 +208,16 @@ impl ContainerTask {
             context_file: self.shared.context_path(&self.id),
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
+        let refused_forks = Arc::clone(&self.refused_forks);
         self.checks.spawn(async move {
             let launcher = {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()
             };
-            let outcome = shared.checks.run_probe(target, probe, timeout, launcher).await;
+            let mut outcome = shared.checks.run_probe(target.clone(), probe, timeout, launcher).await;
+            if kind == CheckKind::Health {
+                outcome = excuse_failure(outcome, &target, refused_forks).await;
+            }
             if let CheckOutcome::Unavailable(reason) = &outcome {
                 tracing::warn!(%container, ?kind, reason, "could not run a task's health check or general check");
             }

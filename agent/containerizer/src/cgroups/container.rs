@@ -55,7 +55,7 @@ impl ContainerCgroup {
         self.cgroup_dirs.iter().map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    fn cgroup_dir(&self, controller: Controller) -> Result<&CgroupDir, CgroupError> {
+    pub(super) fn cgroup_dir(&self, controller: Controller) -> Result<&CgroupDir, CgroupError> {
         self.cgroup_dirs
             .iter()
             .find(|cgroup_dir| cgroup_dir.controllers.contains(&controller))

@@ -25,6 +25,7 @@ mod files;
 mod kernel_log;
 mod limits;
 mod oom;
+mod process_limit;
 mod tree;
 mod usage;
 
@@ -41,5 +42,6 @@ pub use limits::{
     MemoryLimits, weight_of_shares,
 };
 pub use oom::{OomReport, OomWatch};
+pub(crate) use process_limit::RefusedForks;
 pub use tree::Cgroups;
 pub use usage::{CpuUsage, MemoryUsage, Usage};

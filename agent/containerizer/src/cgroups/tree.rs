@@ -17,7 +17,7 @@ use crate::host::directory_lock::lock_directory;
 use crate::host::open_directory::create_open;
 
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
-const LAUNCHER: &str = "launcher";
+pub(super) const LAUNCHER: &str = "launcher";
 
 /// The directory of a cgroup in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]

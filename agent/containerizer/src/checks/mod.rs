@@ -12,10 +12,12 @@
 //! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
 //! - `context`: restores the user and environment for a check command if the launcher does not have them;
-//! - `command`, `network`, `http`, `tls`: the probes.
+//! - `command`, `network`, `http`, `tls`: the probes;
+//! - `exhaustion`: ignores failures while a resource that all tasks share is used up.
 
 mod command;
 mod context;
+mod exhaustion;
 mod http;
 mod network;
 mod process;
@@ -36,6 +38,7 @@ use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::exhaustion::excuse_failure;
 use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
 

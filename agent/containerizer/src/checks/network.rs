@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
-use mezzo_agent_sys::tcp_socket_beside;
+use mezzo_agent_sys::{PidFd, tcp_socket_beside};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task;
+use tokio::time::timeout;
 
 use super::{Target, process};
 
@@ -32,15 +34,45 @@ pub(super) async fn connect(
 ) -> Result<TcpStream, ConnectFailure> {
     let socket =
         socket(target, ipv6).await.map_err(|e| ConnectFailure::Unavailable(e.to_string()))?;
-    socket.connect(address(ipv6, port)).await.map_err(ConnectFailure::Refused)
+    socket.connect(address(ipv6, port)).await.map_err(|error| {
+        if is_out_of_shared_ports(&error, target, ipv6) {
+            ConnectFailure::Unavailable(format!(
+                "the machine's ephemeral ports were used up: {error}"
+            ))
+        } else {
+            ConnectFailure::Refused(error)
+        }
+    })
+}
+
+/// Returns whether the task uses the agent's network namespace, and that namespace has no free ephemeral port.
+pub(super) async fn lacks_ports(target: &Target) -> bool {
+    // No program can listen on port 0. The kernel picks the local port at once, so there is no need to await a reply.
+    let attempt = timeout(Duration::ZERO, TcpStream::connect(address(false, 0))).await;
+    matches!(attempt, Ok(Err(error)) if is_out_of_shared_ports(&error, target, false))
+}
+
+/// Returns whether `connect` failed for lack of an ephemeral port in a namespace that the task shares with the agent.
+fn is_out_of_shared_ports(error: &io::Error, target: &Target, ipv6: bool) -> bool {
+    let is_unavailable = |error: &io::Error| error.kind() == io::ErrorKind::AddrNotAvailable;
+    is_unavailable(error)
+        && process::open(target.process)
+            .and_then(|pidfd| shares_network(target, &pidfd))
+            .unwrap_or(false)
+        // `connect` returns the same error if the loopback address is missing, for example with IPv6 disabled.
+        && !UdpSocket::bind(address(ipv6, 0)).is_err_and(|error| is_unavailable(&error))
+}
+
+/// Returns whether the task is in the agent's network namespace.
+fn shares_network(target: &Target, pidfd: &PidFd) -> io::Result<bool> {
+    let (pid, _) = target.process;
+    let network = |whose: &str| fs::metadata(format!("/proc/{whose}/ns/net")).map(|n| n.ino());
+    Ok(process::read_of(pidfd, || network(&pid.to_string()))? == network("thread-self")?)
 }
 
 async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
-    let (pid, _) = target.process;
     let pidfd = process::open(target.process)?;
-    let network = |whose: &str| fs::metadata(format!("/proc/{whose}/ns/net")).map(|n| n.ino());
-    let theirs = process::read_of(&pidfd, || network(&pid.to_string()))?;
-    if theirs == network("self")? {
+    if shares_network(target, &pidfd)? {
         return if ipv6 { TcpSocket::new_v6() } else { TcpSocket::new_v4() };
     }
     let entered = task::spawn_blocking(move || tcp_socket_beside(pidfd.as_fd(), ipv6));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mezzo_agent_container::{CheckOutcome, Probe};
+use nix::sched::{CloneFlags, unshare};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -14,7 +15,7 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{Checks, Target};
+use super::{Checks, Target, excuse_failure};
 
 /// A self-signed certificate that matches no host.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
@@ -272,4 +273,30 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
         let outcome = run_probe(&Task::here(), http(port, "/")).await;
         assert_eq!(matches!(outcome, CheckOutcome::Failed(_)), !passes, "{outcome:?}");
     }
+}
+
+#[test]
+fn check_is_unavailable_without_ephemeral_ports() {
+    let checks = async {
+        let task = Task::here();
+        let excused = || async {
+            excuse_failure(CheckOutcome::Exited(1), &task.target(), Arc::default()).await
+        };
+        assert_eq!(excused().await, CheckOutcome::Exited(1));
+        std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").expect("range");
+        let _last_port = TcpListener::bind("127.0.0.1:40000").await.expect("bind");
+        let tcp = run_probe(&task, Probe::Tcp { ipv6: false, port: 1 }).await;
+        for outcome in [tcp, run_probe(&task, http(1, "/")).await, excused().await] {
+            assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
+        }
+    };
+    // Use a thread with its own network namespace, so that other tests keep their ports.
+    let thread = std::thread::spawn(move || {
+        unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");
+        let up = Command::new("ip").args(["link", "set", "lo", "up"]).status().expect("ip");
+        assert!(up.success());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime").block_on(checks);
+    });
+    thread.join().expect("the checks should be unavailable");
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn check(line: &str, timeout: Option<Duration>) -> Check {
+pub(super) fn check(line: &str, timeout: Option<Duration>) -> Check {
     let command = v1::CommandInfo {
         value: Some(line.to_owned()),
         environment: Some(v1::Environment {
@@ -30,7 +30,7 @@ pub(super) fn with_command_check(spec: ContainerSpec) -> ContainerSpec {
 }
 
 impl Fixture {
-    async fn checked(&mut self, id: &str) -> CheckOutcome {
+    pub(super) async fn checked(&mut self, id: &str) -> CheckOutcome {
         match self.event().await {
             ContainerEvent::Checked { container, kind: CheckKind::Health, outcome } => {
                 assert_eq!(container.as_str(), id);

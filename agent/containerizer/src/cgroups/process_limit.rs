@@ -1,0 +1,119 @@
+//! Detects that the process limit of all containers together has been reached.
+//!
+//! The kernel counts the forks that a limit refuses, so a limit that was reached only briefly leaves a trace. The
+//! cgroup that counts a refused fork depends on the kernel:
+//!
+//! | kernel | counter |
+//! |---|---|
+//! | cgroup v2 since Linux 6.11 | `pids.events` and `pids.events.local` of the cgroup whose limit was reached |
+//! | cgroup v1, older cgroup v2 | `pids.events` of the cgroup of the forking process, whichever limit was reached |
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::tree::LAUNCHER;
+use super::{CgroupError, ContainerCgroup, Controller, files};
+
+/// Number of free process ids at which a cgroup still counts as full. The processes of a check command
+/// (`mezzo-check`, a shell and a short pipeline) have already ended when the agent reads the cgroup.
+const FREE_WHEN_FULL: u64 = 4;
+
+/// Counts of refused forks, as of the previous reading for one container.
+#[derive(Debug, Default)]
+pub(crate) struct RefusedForks {
+    container: AtomicU64,
+    shared: AtomicU64,
+}
+
+impl RefusedForks {
+    /// Returns whether the shared limit, and not the container's own limit, prevents forks now or has refused a fork
+    /// since the previous call.
+    pub(crate) fn has_hit_shared_limit(
+        &self,
+        cgroup: &ContainerCgroup,
+    ) -> Result<bool, CgroupError> {
+        self.read(&cgroup.cgroup_dir(Controller::Pids)?.dir)
+    }
+
+    fn read(&self, dir: &Path) -> Result<bool, CgroupError> {
+        let root = dir.parent().unwrap_or(dir);
+        let own = refusals(&dir.join("pids.events"))?;
+        // The launcher has no limit of its own, so only the shared limit refuses its forks.
+        let shared = refusals(&root.join("pids.events.local"))?
+            .saturating_add(refusals(&root.join(LAUNCHER).join("pids.events"))?);
+        let has_own_risen = self.container.swap(own, Ordering::Relaxed) < own;
+        let has_shared_risen = self.shared.swap(shared, Ordering::Relaxed) < shared;
+        if is_full(dir)? {
+            return Ok(false);
+        }
+        if is_full(root)? {
+            return Ok(true);
+        }
+        if has_own_risen {
+            // `pids.peak` came with Linux 6.1. Without that file, assume that the container stayed below its limit.
+            let peak = optional(files::read_number(&dir.join("pids.peak")))?;
+            return Ok(peak < files::read_number(&dir.join("pids.max"))?);
+        }
+        Ok(has_shared_risen)
+    }
+}
+
+fn is_full(dir: &Path) -> Result<bool, CgroupError> {
+    let current = files::read_number(&dir.join("pids.current"))?;
+    Ok(current.saturating_add(FREE_WHEN_FULL) >= files::read_number(&dir.join("pids.max"))?)
+}
+
+fn refusals(path: &Path) -> Result<u64, CgroupError> {
+    optional(files::read(path).map(|events| files::keyed(&events, "max")))
+}
+
+/// Maps a missing file to 0.
+fn optional(number: Result<u64, CgroupError>) -> Result<u64, CgroupError> {
+    match number {
+        Err(CgroupError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(0),
+        number => number,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Returns two consecutive readings of cgroups that are far below their limits, apart from `changes`.
+    fn readings(changes: &[(&str, &str)]) -> [bool; 2] {
+        let root = tempfile::tempdir().unwrap();
+        for name in ["c", LAUNCHER] {
+            fs::create_dir(root.path().join(name)).unwrap();
+        }
+        let idle = [
+            ("pids.max", "1000"),
+            ("pids.current", "20"),
+            ("c/pids.max", "100"),
+            ("c/pids.current", "10"),
+        ];
+        for (name, text) in idle.iter().chain(changes) {
+            fs::write(root.path().join(name), text).unwrap();
+        }
+        let forks = RefusedForks::default();
+        [(); 2].map(|()| forks.read(&root.path().join("c")).unwrap())
+    }
+
+    #[test]
+    fn reports_brief_exhaustion_once() {
+        assert_eq!(readings(&[]), [false, false]);
+        for counter in ["pids.events.local", "launcher/pids.events", "c/pids.events"] {
+            assert_eq!(readings(&[(counter, "max 1")]), [true, false], "{counter}");
+        }
+    }
+
+    #[test]
+    fn ignores_refusals_by_limits_of_containers() {
+        let own = [("c/pids.events", "max 1"), ("c/pids.peak", "100")];
+        assert_eq!(readings(&own), [false, false]);
+        // This counter of the root includes refusals by the limits of other containers.
+        assert_eq!(readings(&[("pids.events", "max 1")]), [false, false]);
+    }
+}

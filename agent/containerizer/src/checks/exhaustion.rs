@@ -1,0 +1,34 @@
+//! Keeps a task from failing its health check because other tasks have used up a shared resource.
+
+use std::sync::Arc;
+
+use mezzo_agent_container::CheckOutcome;
+use tokio::task;
+
+use super::{Target, network};
+use crate::cgroups::RefusedForks;
+
+/// Turns the failure of a health check into `Unavailable` if a resource that all tasks share is exhausted. Does no I/O
+/// for any other outcome.
+pub(crate) async fn excuse_failure(
+    outcome: CheckOutcome,
+    target: &Target,
+    forks: Arc<RefusedForks>,
+) -> CheckOutcome {
+    let Some(Err(failure)) = outcome.verdict() else { return outcome };
+    let resource = if lacks_processes(target, forks).await {
+        "the process ids that all tasks share"
+    } else if network::lacks_ports(target).await {
+        "the machine's ephemeral ports"
+    } else {
+        return outcome;
+    };
+    CheckOutcome::Unavailable(format!("{resource} were used up: {failure}"))
+}
+
+/// Returns `false` if the cgroup cannot be read, for example because the agent runs without the `pids` isolator.
+async fn lacks_processes(target: &Target, forks: Arc<RefusedForks>) -> bool {
+    let Some(cgroup) = target.cgroup.clone() else { return false };
+    let reading = task::spawn_blocking(move || forks.has_hit_shared_limit(&cgroup));
+    matches!(reading.await, Ok(Ok(true)))
+}

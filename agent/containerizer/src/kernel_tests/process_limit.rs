@@ -1,0 +1,116 @@
+//! Health checks of a task while another task uses up the process limit that all tasks share.
+
+use super::checks::check;
+use super::*;
+
+/// Python attack that starts threads until the kernel refuses, and then takes every process id that becomes free.
+const ATTACK: &str = "
+import threading, time
+threading.stack_size(65536)
+while True:
+    try: threading.Thread(target=time.sleep, args=(1000,)).start()
+    except RuntimeError: open('full', 'w').close(); time.sleep(0.01)
+";
+
+/// Python HTTP server that needs a thread for each request.
+const SERVER: &str = r"
+import os, socketserver
+class Handler(socketserver.StreamRequestHandler):
+    def handle(self):
+        while self.rfile.readline().strip(): pass
+        self.wfile.write(b'HTTP/1.1 200 OK\r\n\r\n')
+server = socketserver.ThreadingTCPServer(('127.0.0.1', 0), Handler)
+print(server.server_address[1], flush=True); open('ready', 'w').close()
+server.serve_forever()
+";
+
+/// Python check that cannot fork during the attack, and fails only after the attack has ended.
+const SLOW_CHECK: &str = "
+import os, time
+def step(done, awaited):
+    open(done, 'w').close()
+    while not os.path.exists(awaited): time.sleep(0.01)
+step('ready', 'attacked')
+try: os.fork()
+except OSError: step('refused', 'over'); os._exit(1)
+";
+
+fn python(program: &str) -> String {
+    format!("exec python3 -c \"{program}\"")
+}
+
+impl Fixture {
+    /// Sets `pids.max` of a cgroup, given relative to the root cgroup.
+    fn limit_processes(&self, cgroup: &str, limit: &str) {
+        let mut files =
+            hierarchies().map(|dir| dir.join(&*self.root).join(cgroup).join("pids.max"));
+        fs::write(files.find(|file| file.exists()).expect("pids.max"), limit).expect("limit");
+    }
+
+    async fn file_created(&self, id: &str, name: &str) {
+        self.until(name, |f| f.sandbox(id).join(name).exists()).await;
+    }
+
+    async fn use_up_processes(&mut self) {
+        self.limit_processes("", "64");
+        self.containers.launch(spec("attacker", &python(ATTACK)));
+        self.started().await;
+        self.file_created("attacker", "full").await;
+    }
+
+    async fn remove_task(&mut self, id: &str) {
+        self.containers.destroy(&id.into());
+        self.exited().await;
+        self.destroyed(id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() {
+    let mut f = Fixture::new().await;
+    f.containers.launch(spec("victim", &python(SERVER)));
+    f.started().await;
+    f.file_created("victim", "ready").await;
+    let port = f.output("victim", "stdout").trim().parse().expect("a port");
+    let http = || Check {
+        probe: Probe::Http { https: false, ipv6: false, port, path: "/".to_owned() },
+        ..check("", Some(WAIT_TIMEOUT))
+    };
+    f.use_up_processes().await;
+
+    assert!(f.containers.check(&"victim".into(), http()));
+    let outcome = f.checked("victim").await;
+    assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
+    let outcome = f.check("victim", "true | true").await;
+    assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
+
+    // The failure counts if the task has reached its own limit too.
+    f.limit_processes("victim", "1");
+    assert!(f.containers.check(&"victim".into(), http()));
+    let outcome = f.checked("victim").await;
+    assert!(matches!(outcome, CheckOutcome::Failed(_)), "{outcome:?}");
+
+    f.remove_task("attacker").await;
+    f.remove_task("victim").await;
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_check_is_unavailable_if_process_ids_ran_out_briefly() {
+    let mut f = Fixture::new().await;
+    f.containers.launch(spec("victim", "exec sleep 1000"));
+    f.started().await;
+    assert!(f.containers.check(&"victim".into(), check(&python(SLOW_CHECK), None)));
+    f.file_created("victim", "ready").await;
+    f.use_up_processes().await;
+    fs::write(f.sandbox("victim").join("attacked"), "").expect("file");
+    f.file_created("victim", "refused").await;
+    f.remove_task("attacker").await;
+    fs::write(f.sandbox("victim").join("over"), "").expect("file");
+
+    let outcome = f.checked("victim").await;
+    assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
+    assert_eq!(f.check("victim", "exit 1").await, CheckOutcome::Exited(1));
+    f.remove_task("victim").await;
+    f.finish().await;
+}
