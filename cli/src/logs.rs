@@ -97,7 +97,7 @@ async fn print(
     futures::future::try_join_all(copies).await.map(drop)
 }
 
-/// Returns the request for a file of the task's sandbox, which must exist.
+/// Returns the request for a file in the task's sandbox. Fails if the file does not exist.
 async fn request(
     agent: &Agent,
     task: &Task,

@@ -7,6 +7,13 @@
 //! |---|---|
 //! | cgroup v2 since Linux 6.11 | `pids.events` and `pids.events.local` of the cgroup whose limit was reached |
 //! | cgroup v1, older cgroup v2 | `pids.events` of the cgroup of the forking process, whichever limit was reached |
+//!
+//! With cgroup v1 and older cgroup v2, a container's counter thus does not say which limit refused the fork. If the
+//! counter has risen and both limits have room again, the agent blames the shared limit, unless `pids.peak` shows that
+//! the container once reached its own limit.
+//!
+//! The agent reads the counters only after a failed probe of a health check. A fork that was refused long ago can
+//! therefore make the agent ignore one failure, which delays a kill by one probe.
 
 use std::io;
 use std::path::Path;

@@ -78,7 +78,8 @@ impl PaxSparse {
     }
 }
 
-/// Reads the number of extents and their offsets and lengths, one per line, padded to a block.
+/// Reads the sparse map at the start of a file's content. The map has one number per line: the number of extents, then
+/// the offset and length of each extent. Padding follows the map, up to the end of the tar block.
 fn read_inline_map(content: &mut Take<impl BufRead>) -> Result<Vec<u64>, UnpackError> {
     let start = content.limit();
     let mut number = || {

@@ -2,8 +2,8 @@
 //!
 //! To make an offer, the allocator tries one framework and role after another, and cannot pause that search. Tens of
 //! thousands of their decline filters can share the same long list of declined resources. The cache compares each
-//! stored list with the offer only once. The memory limit on these lists thus also limits the time spent on
-//! comparisons.
+//! stored list with the offer only once. The comparisons therefore take time in proportion to the total size of the
+//! stored lists, which `filter_budget` limits.
 
 use std::collections::BTreeMap;
 
