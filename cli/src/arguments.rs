@@ -180,7 +180,8 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
     error
 }
 
-/// Returns the `mezzo run` command `line` with the missing `--`. Abbreviates the flags, which may contain passwords.
+/// Returns `line`, a `mezzo run` command, with the missing `--` inserted. Replaces the flags with `[OPTIONS]`, because
+/// they may contain passwords.
 fn corrected_run(line: &[OsString]) -> String {
     // clap reports the unexpected word but not its position, and the same word may also be the value of a flag.
     let is_unexpected = |index: usize| {

@@ -70,7 +70,7 @@ impl HeldBatches {
         Some((batch, notification))
     }
 
-    /// Puts a batch that `pop` returned back at the front of the queue.
+    /// Undoes `pop`: puts the batch back at the front of the queue.
     pub fn push_front(&mut self, batch: Batch, notification: WriteNotification) {
         self.bytes += batch.bytes();
         self.batches.push_front((batch, notification));

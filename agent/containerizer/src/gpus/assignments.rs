@@ -101,8 +101,10 @@ impl Assignments {
         Ok(self.of(container))
     }
 
-    /// Assigns the GPUs `ids` to a container again after a restart of the agent. If `started` is true, the container
-    /// may already be using those GPUs, so it is queued before all other containers that claim them.
+    /// Assigns the GPUs `ids` to a container again after a restart of the agent.
+    ///
+    /// Each GPU has a queue of containers, and only the first container may use the GPU. If `started` is true,
+    /// `container` may already be using the GPUs, so it goes to the front of their queues.
     pub(super) fn recover(&mut self, container: &ContainerId, ids: &[String], started: bool) {
         for id in ids {
             let known = self.slots.iter().position(|slot| slot.id == *id);
