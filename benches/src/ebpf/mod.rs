@@ -65,11 +65,8 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         conditions,
         note: format!(
             "CPU time that eBPF accounting adds to sending or to receiving a packet, median of {} rounds, range \
-             {spread} ns; sending and receiving a datagram over loopback takes {:.0} ns without accounting and {:.0} \
-             ns with it; {said}",
-            costs.len(),
-            median(&without),
-            median(&with)
+             {spread} ns; {said}",
+            costs.len()
         ),
     });
     Ok(())

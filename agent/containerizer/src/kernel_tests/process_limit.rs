@@ -24,7 +24,8 @@ print(server.server_address[1], flush=True); open('ready', 'w').close()
 server.serve_forever()
 ";
 
-/// Python check that cannot fork during the attack, and fails only after the attack has ended.
+/// Python health check whose fork fails while another task uses up the process ids. It exits with 1 only after the ids
+/// are free again.
 const SLOW_CHECK: &str = "
 import os, time
 def step(done, awaited):

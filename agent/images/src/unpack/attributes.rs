@@ -95,7 +95,7 @@ impl Attributes {
     }
 }
 
-/// Returns whether an image may set an extended attribute. The other attributes would change the host's behaviour:
+/// Returns whether an image may set the extended attribute `name`. Attributes that could affect the host are rejected:
 /// `trusted.overlay.*` redirects overlayfs lookups, and `security.*` holds the labels of security modules.
 fn is_allowed(name: &[u8]) -> bool {
     matches!(name, b"security.capability" | b"system.posix_acl_access" | DEFAULT_ACL)

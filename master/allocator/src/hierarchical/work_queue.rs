@@ -35,7 +35,7 @@ pub(super) struct WorkQueue {
     next: AgentNo,
 }
 
-/// A unit of work: an agent, and the clients (frameworks in roles) that may be offered its resources.
+/// A unit of work: an agent, and the frameworks that may be offered its resources.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Everybody(AgentNo),

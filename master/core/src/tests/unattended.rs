@@ -8,8 +8,8 @@ use mezzo_types::UNATTENDED;
 use super::cluster::{RunningTask, framework_info, running};
 use crate::Input;
 
-/// Regression test: an unattended framework has no scheduler, so the terminal status update of its task was never
-/// acknowledged. The task's agent could then not be drained, and the master kept the framework for a year.
+/// Regression test: the terminal status update of an unattended framework's task was never acknowledged, so the task's
+/// agent could not be drained.
 #[test]
 fn master_acknowledges_updates_of_unattended_framework() {
     let RunningTask { mut cluster, stream, id, link, .. } = running();

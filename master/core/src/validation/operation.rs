@@ -124,8 +124,8 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
         let role = volume.reservation_role().unwrap_or_default();
         if role.len() > VOLUME_ROLE_BYTES_MAX {
             return Err(format!(
-                "the role of volume '{id}' has {} bytes: the limit is {VOLUME_ROLE_BYTES_MAX}, because the agent \
-                 names a directory after the role; use a role with a shorter name",
+                "the role name of volume '{id}' is {} bytes long: the limit is {VOLUME_ROLE_BYTES_MAX}, because the \
+                 agent names a directory after the role; use a role with a shorter name",
                 role.len()
             ));
         }
