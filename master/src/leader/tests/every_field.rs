@@ -234,10 +234,10 @@ impl World {
     /// Passes a message to the loop and commits the resulting entries immediately.
     fn take(&mut self, message: Message) {
         self.leader.take(message);
-        self.leader.settle().expect("the master leads on");
+        self.leader.settle().expect("the master should keep leading");
         while !self.leader.in_flight.is_empty() {
             self.leader.notification(LogNotification::Committed);
-            self.leader.settle().expect("the master leads on");
+            self.leader.settle().expect("the master should keep leading");
         }
     }
 
@@ -247,7 +247,7 @@ impl World {
     }
 
     fn scheduler_call(&self, kind: scheduler::call::Type, body: &str) -> Call {
-        let text = self.text(&format!(r#"{{"type":"{}",{body}}}"#, kind.as_str_name()));
+        let text = format!(r#"{{"type":"{}",{}}}"#, kind.as_str_name(), self.text(body));
         let call = json::from_slice::<Call>(text.as_bytes());
         let mut call = call.unwrap_or_else(|error| panic!("{text}: {error}"));
         if kind != scheduler::call::Type::Subscribe {
