@@ -17,12 +17,6 @@ use crate::partial_body::{AbortReason, PartialBody};
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 
-/// Returns whether `path` names a gRPC method of a master or an agent. tonic serves these paths whatever the request's
-/// `Content-Type` is, so that header must not decide whether the limits apply.
-pub(crate) fn is_grpc_path(path: &str) -> bool {
-    path.starts_with("/mezzo.") || path.starts_with("/grpc.")
-}
-
 /// Returns whether the gRPC method at `path` takes exactly one message. In the public API, only the methods named
 /// `Connect` take a stream.
 pub(crate) fn takes_one_message(path: &str) -> bool {

@@ -19,6 +19,7 @@
 //! | `serve` | the accept loop |
 //! | `body` | reading a request body within limits |
 //! | `partial_body` | timeouts and memory of incomplete bodies |
+//! | `grpc_requests` | the HTTP method and content type that gRPC requires |
 //! | `frames` | timeouts and memory of gRPC messages |
 //! | `messages` | reading long-lived gRPC streams |
 //! | `outgoing_messages` | writing long-lived gRPC streams |
@@ -45,6 +46,7 @@ mod control_frames;
 mod eviction;
 mod frame_scanner;
 mod frames;
+mod grpc_requests;
 mod heavy_work;
 mod leases;
 mod limits;

@@ -24,7 +24,8 @@ use crate::busy_connections::{Priority, share_threads};
 use crate::connection::{ClientStream, Connection};
 use crate::connection_limiter::ConnectionLimiter;
 use crate::connection_permit::{BusyGuard, ConnectionPermit};
-use crate::frames::{Frames, is_grpc_path};
+use crate::frames::Frames;
+use crate::grpc_requests::grpc_refusal;
 use crate::heavy_work;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
@@ -53,7 +54,7 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
 ///
 /// With an `acceptor`, connections use TLS, and the [`CertificateIdentity`] identity of the client is added to each
 /// request's extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that
-/// `pages` refuses do not reach the router.
+/// `pages` refuses do not reach the router, nor do plain HTTP requests for a gRPC method.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -292,7 +293,7 @@ impl ConnectionService {
         if let Some(ends) = self.ends {
             request.extensions_mut().insert(ends);
         }
-        let grpc = is_grpc(request.headers()) || is_grpc_path(request.uri().path());
+        let grpc = is_grpc(request.headers());
         let (mut parts, body) = request.into_parts();
         let body = match grpc {
             true => {
@@ -303,14 +304,19 @@ impl ConnectionService {
             false => Body::new(body),
         };
         let request = Request::from_parts(parts, body);
-        let mut response = match self.pages.check(&request, self.is_encrypted) {
-            Ok(()) => {
+        let refusal = match self.pages.check(&request, self.is_encrypted) {
+            Ok(()) => grpc_refusal(&request),
+            Err(refusal) => {
+                self.permit.limiter().report_refusal(&refusal);
+                Some(refusal.answer(request.headers()))
+            }
+        };
+        let mut response = match refusal {
+            None => {
                 let answer = self.slots.answering(request, |request| self.router.oneshot(request));
                 self.heavy.answering(answer).await?
             }
-            Err(refusal) => {
-                self.permit.limiter().report_refusal(&refusal);
-                let answer = refusal.answer(request.headers());
+            Some(answer) => {
                 discard(request.into_body()).await;
                 answer
             }

@@ -223,15 +223,25 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     server.await_end_of_all().await;
 }
 
-/// Regression test: without the `Content-Type` of gRPC, a message had no time limit and no share of the memory budget.
+/// The time limit and the memory budget of gRPC messages apply only with the `Content-Type` of gRPC, so no other
+/// request may reach a gRPC method.
 #[tokio::test]
-async fn limits_grpc_messages_with_any_content_type() {
+async fn serves_grpc_methods_only_for_post_with_grpc_content_type() {
     let server = Server::start(TEST_TIMEOUT).await;
-    // The body announces a message of 16 MiB.
-    let request = b"POST /mezzo.v1.Test/Upload HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
-        Content-Type: text/plain\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0";
-    let mut client = server.ask(request).await;
-    let mut answer = String::new();
-    timeout(TEST_TIMEOUT, client.read_to_string(&mut answer)).await.unwrap().unwrap();
-    assert!(answer.contains("the server is busy"), "{answer}");
+    for (target, kind, expected) in [
+        ("POST /mezzo.v1.Test/Upload", "application/grpc", "the server is busy"),
+        ("POST /mezzo.v1.Test/Upload", "application/grpc+proto", "the server is busy"),
+        ("POST /mezzo.v1.Test/Upload", "text/plain", "HTTP/1.1 415 "),
+        ("GET /grpc.health.v1.Health/Check", "application/grpc", "HTTP/1.1 405 "),
+    ] {
+        // The body announces a message of 16 MiB, which exceeds the budget.
+        let request = format!(
+            "{target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
+             Content-Type: {kind}\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0"
+        );
+        let mut client = server.ask(request.as_bytes()).await;
+        let mut answer = String::new();
+        timeout(TEST_TIMEOUT, client.read_to_string(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.contains(expected), "{target} {kind}: {answer}");
+    }
 }
