@@ -158,20 +158,37 @@ pub(crate) fn may_operate(
         ResourceOperation::Create { volumes } => {
             volumes.iter().try_for_each(|volume| check(Action::CreateVolumes, &role(volume)))
         }
-        ResourceOperation::Destroy { volumes } => {
-            volumes.unallocated().iter().try_for_each(|volume| {
-                // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal
-                // regardless of their creator, so the request could name a false creator.
-                let own = total.iter().find(|own| own.is_alike(volume)).unwrap_or(volume);
-                let persistence = own.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
-                let creator = persistence.and_then(|persistence| persistence.principal.as_deref());
-                check(Action::DestroyVolumes, creator.unwrap_or_default())
-            })
-        }
+        ResourceOperation::Destroy { volumes } => volumes
+            .unallocated()
+            .iter()
+            .try_for_each(|volume| may_destroy(acls, principal, volume, total)),
         ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => {
             check(Action::ResizeVolumes, &role(volume))
         }
     }
+}
+
+/// Checks whether `principal` may destroy `volume` on an agent with the resources `total`. The denial is the same for
+/// every volume, so it reveals neither the creator nor whether the volume exists.
+fn may_destroy(
+    acls: &Acls,
+    principal: Option<&str>,
+    volume: &Resource,
+    total: &Resources,
+) -> Result<(), AccessDenied> {
+    // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal regardless of
+    // their creator, so the request could name a false creator.
+    let known = total.iter().find(|own| own.is_alike(volume)).or_else(|| {
+        // A caller that may create the volume can learn from a CREATE that the volume is missing.
+        let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
+        acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
+    });
+    let is_allowed = known.is_some_and(|known| {
+        let persistence = known.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
+        let creator = persistence.and_then(|persistence| persistence.principal.as_deref());
+        acls.allow(principal, Action::DestroyVolumes, Some(creator.unwrap_or_default()))
+    });
+    if is_allowed { Ok(()) } else { acls.check_all(principal, Action::DestroyVolumes) }
 }
 
 /// Returns whether an operator call of `principal` may rescind offers to `role` in order to apply the operation.

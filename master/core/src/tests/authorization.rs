@@ -274,39 +274,47 @@ fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
     }
 }
 
+fn volume(role: &str, creator: &str) -> Resources {
+    let persistence = v1::resource::disk_info::Persistence {
+        id: "v".to_owned(),
+        principal: Some(creator.to_owned()),
+    };
+    let mount = v1::Volume {
+        container_path: "data".to_owned(),
+        mode: v1::volume::Mode::Rw as i32,
+        ..v1::Volume::default()
+    };
+    let disk = v1::resource::DiskInfo {
+        persistence: Some(persistence),
+        volume: Some(mount),
+        ..Default::default()
+    };
+    let mut volumes = Resources::parse("disk:9", role).expect("resources").to_proto();
+    volumes[0].disk = Some(Box::new(disk));
+    Resources::from_proto(&volumes).expect("valid")
+}
+
 #[test]
 fn authorizes_destroy_by_actual_creator() {
-    let volume = |creator: &str| {
-        let persistence = v1::resource::disk_info::Persistence {
-            id: "v".to_owned(),
-            principal: Some(creator.to_owned()),
-        };
-        let mount = v1::Volume {
-            container_path: "data".to_owned(),
-            mode: v1::volume::Mode::Rw as i32,
-            ..v1::Volume::default()
-        };
-        let disk = v1::resource::DiskInfo {
-            persistence: Some(persistence),
-            volume: Some(mount),
-            ..Default::default()
-        };
-        let mut volumes = Resources::parse("disk:9", "web").expect("resources").to_proto();
-        volumes[0].disk = Some(Box::new(disk));
-        volumes
-    };
-    let total = Resources::from_proto(&volume("bob")).expect("valid");
-    let destroy = v1::offer::Operation {
-        r#type: Some(v1::offer::operation::Type::Destroy as i32),
-        // The request names ann as the creator of the volume, although bob created it.
-        destroy: Some(v1::offer::operation::Destroy { volumes: volume("ann") }),
-        ..v1::offer::Operation::default()
-    };
-    let destroy = ResourceOperation::from_proto(&destroy).expect("valid");
-    may_operate(&acls(), Some("ann"), &destroy, &total)
+    // The request names ann as the creator of the volume, although bob created it.
+    let destroy = ResourceOperation::Destroy { volumes: volume("web", "ann") };
+    may_operate(&acls(), Some("ann"), &destroy, &volume("web", "bob"))
         .expect_err("ann may not destroy bob's volume");
-    let own = Resources::from_proto(&volume("ann")).expect("valid");
-    may_operate(&acls(), Some("ann"), &destroy, &own).expect("ann may destroy her own volume");
+    may_operate(&acls(), Some("ann"), &destroy, &volume("web", "ann"))
+        .expect("ann may destroy her own volume");
+}
+
+#[test]
+fn denied_destroy_reveals_neither_creator_nor_existence() {
+    let destroy = |role: &str, total: &Resources| {
+        let operation = ResourceOperation::Destroy { volumes: volume(role, "ann") };
+        may_operate(&acls(), Some("ann"), &operation.with_volumes_of(total), total)
+    };
+    let denied = destroy("db", &volume("db", "bob")).expect_err("bob created the volume");
+    assert!(!denied.to_string().contains("bob"), "{denied}");
+    assert_eq!(destroy("db", &Resources::default()), Err(denied));
+    destroy("web", &Resources::default())
+        .expect("validation reports a missing volume of ann's role");
 }
 
 /// Authorization parses the executor's container once for each task of a group. That is slow for a huge group, so the
