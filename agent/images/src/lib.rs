@@ -30,12 +30,13 @@
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
-//! - Sources: `registry`, `local`, `lookups` (of host names).
+//! - Sources: `registry`, `local`, `lookups` (of host names), `https`.
 //! - Work: `pull`, `unpack`, `store`.
 
 mod budget;
 mod config;
 mod digest;
+mod https;
 mod image;
 mod image_config;
 mod images;
@@ -51,6 +52,7 @@ mod unpack;
 mod users;
 
 pub use config::ImagesConfig;
+pub use https::https_config;
 pub use image::Image;
 pub use image_config::ImageConfig;
 pub use images::Images;

@@ -42,7 +42,6 @@ mod auth_header;
 mod authenticator;
 #[cfg(feature = "server")]
 mod caller;
-mod client_certificates;
 #[cfg(feature = "server")]
 mod connection_principal;
 mod credential;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
+use mezzo_tls::{BoundedClientVerifier, BoundedServerVerifier};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -14,9 +15,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+use tonic::transport::{ClientTlsConfig, Endpoint};
 
-use crate::client_certificates::ShortChains;
 use crate::identity::ServerKind;
 use crate::secret_file::read_secret;
 
@@ -71,7 +71,7 @@ type ModificationTimes = Vec<Option<SystemTime>>;
 
 /// The loaded contents of the files.
 pub(crate) struct TlsMaterial {
-    ca_pem: Vec<u8>,
+    server_verifier: Arc<BoundedServerVerifier>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
     /// The rustls configuration for accepting TLS connections; `None` if this process has no certificate.
@@ -152,13 +152,13 @@ impl Tls {
         address: &str,
     ) -> Result<Endpoint, tonic::transport::Error> {
         let material = self.current();
-        let mut config = ClientTlsConfig::new()
-            .domain_name(self.name(server, address))
-            .ca_certificate(Certificate::from_pem(&material.ca_pem));
+        let mut config = ClientTlsConfig::new().domain_name(self.name(server, address));
         if let Some((cert, key)) = &material.own_pem {
             config = config.identity(tonic::transport::Identity::from_pem(cert, key));
         }
-        Endpoint::from_shared(format!("https://{address}"))?.tls_config(config)
+        let verifier = Arc::clone(&material.server_verifier);
+        Endpoint::from_shared(format!("https://{address}"))?
+            .tls_config_with_verifier(config, verifier)
     }
 
     pub(crate) async fn connect(
@@ -196,13 +196,16 @@ impl Files {
         }
         let (authorities, provider) = (Arc::new(authorities), Arc::new(ring::default_provider()));
         let unusable = |source| TlsError::Unusable { path: self.ca.clone(), source };
+        let server_verifier =
+            Arc::new(BoundedServerVerifier::new(Arc::clone(&authorities), &provider));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_root_certificates(Arc::clone(&authorities));
+            .dangerous()
+            .with_custom_certificate_verifier(server_verifier.clone());
         let Some((cert, key)) = &self.own else {
             let client = Arc::new(client.with_no_client_auth());
-            return Ok(TlsMaterial { ca_pem, own_pem: None, client, server: None });
+            return Ok(TlsMaterial { server_verifier, own_pem: None, client, server: None });
         };
         let cert_pem = read(cert)?;
         let key_pem =
@@ -222,7 +225,7 @@ impl Files {
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_client_cert_verifier(Arc::new(ShortChains(verifier)))
+            .with_client_cert_verifier(Arc::new(BoundedClientVerifier(verifier)))
             .with_single_cert(chain, private)
             .map_err(unusable)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -230,7 +233,7 @@ impl Files {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         Ok(TlsMaterial {
-            ca_pem,
+            server_verifier,
             own_pem: Some((cert_pem, key_pem)),
             client: Arc::new(client),
             server: Some(Arc::new(server)),

@@ -183,6 +183,36 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
 }
 
 #[tokio::test]
+async fn clients_and_servers_reject_certificates_that_form_too_many_paths() {
+    let ours = Authority::new("ours");
+    let honest = identity(&ours.certify("honest", "127.0.0.1", 4000));
+    let flags = ours.certify("attacker", "127.0.0.1", 4000);
+    let read = |path: PathBuf| std::fs::read_to_string(path).expect("readable");
+    let mut chain = read(ours.path("attacker"));
+    chain.extend((0..8).map(|_| read(Authority::new("ours").path("ca.pem"))));
+    std::fs::write(ours.path("attacker"), chain).expect("written");
+    let attacker = identity(&flags);
+
+    let server = Acceptor::new(&honest).expect("a server");
+    meet(&server, &attacker).await.expect_err("the server should reject the chain");
+
+    let server = Acceptor::new(&attacker).expect("a server");
+    let said = meet(&server, &honest).await.expect_err("the client should reject the chain");
+    assert!(said.contains("too many paths"), "{said}");
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
+    let address = listener.local_addr().expect("known");
+    let endpoint = honest.endpoint(ServerKind::Agent, address).expect("a valid address");
+    let serving = async {
+        let (stream, _) = listener.accept().await.expect("a client");
+        server.accept(stream, |socket| socket).await
+    };
+    let (_, channel) = tokio::join!(serving, endpoint.connect());
+    let error = channel.expect_err("the gRPC client should reject the chain");
+    assert!(format!("{error:?}").contains("too many paths"), "{error:?}");
+}
+
+#[tokio::test]
 async fn reloads_valid_certificates_and_ignores_invalid_ones() {
     let authority = Authority::new("ours");
     let server = Acceptor::new(&identity(&authority.certify("master", "old.test", 4000)));

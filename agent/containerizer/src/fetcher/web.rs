@@ -10,12 +10,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use mezzo_agent_images::{LookupLimits, NameResolver};
+use mezzo_agent_images::{LookupLimits, NameResolver, https_config};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
-use tokio_rustls::rustls::crypto::ring;
 
 use super::Context;
 use super::error::FetchFault;
@@ -104,24 +103,19 @@ impl Drop for WebAnswer<'_> {
 /// Returns the HTTP client, which is shared because building it loads the system's CA certificates.
 fn client() -> Result<&'static Client, FetchFault> {
     static CLIENT: LazyLock<Result<Client, String>> = LazyLock::new(|| {
-        // Install the crypto provider for rustls. The call fails only if a provider is already installed, which is
-        // fine.
-        let _ = ring::default_provider().install_default();
-        let builder = || {
-            Client::builder()
-                .dns_resolver(NameResolver)
-                .redirect(Policy::limited(REDIRECTS_MAX as usize))
-                // Send no `Referer` header: it would reveal the original URL, which may contain a token, to the target
-                // of a redirect.
-                .referer(false)
-                // Do not pool connections: each fetch has its own runtime, and a connection cannot outlive its runtime.
-                .pool_max_idle_per_host(0)
-                .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
-        };
-        // If building the client fails, retry without CA certificates, so that a machine that has none can still fetch
-        // `http://` URLs.
-        let client = builder().build().or_else(|_| builder().tls_certs_only([]).build());
-        client.map_err(|error| error.to_string())
+        let tls = https_config(&[], None).map_err(|error| error.to_string())?;
+        Client::builder()
+            .tls_backend_preconfigured(tls)
+            .dns_resolver(NameResolver)
+            .redirect(Policy::limited(REDIRECTS_MAX as usize))
+            // Send no `Referer` header: it would reveal the original URL, which may contain a token, to the target
+            // of a redirect.
+            .referer(false)
+            // Do not pool connections: each fetch has its own runtime, and a connection cannot outlive its runtime.
+            .pool_max_idle_per_host(0)
+            .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
+            .build()
+            .map_err(|error| error.to_string())
     });
     CLIENT.as_ref().map_err(|error| FetchFault::Request(error.clone()))
 }
@@ -161,4 +155,38 @@ fn fault(error: reqwest::Error) -> FetchFault {
         cause = source;
     }
     FetchFault::Request(cause.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns a TLS 1.2 record with one handshake message.
+    fn record(kind: u8, body: &[u8]) -> Vec<u8> {
+        let length = u8::try_from(body.len()).unwrap();
+        [[22, 3, 3, 0, length + 4, kind, 0, 0, length].as_slice(), body].concat()
+    }
+
+    /// The server needs no key, because a TLS 1.2 client verifies the chain before any signature of the server.
+    #[tokio::test]
+    async fn rejects_server_with_too_many_certificates() {
+        let hello = [[3, 3].as_slice(), &[1; 32], &[0, 0xc0, 0x2b, 0, 0, 4, 0, 23, 0, 0]].concat();
+        let chain = [vec![0, 0, 51 * 4], [0, 0, 1, b'0'].repeat(51)].concat();
+        let key = [[3, 0, 29, 32].as_slice(), &[1; 32], &[8, 7, 0, 64], &[1; 64]].concat();
+        let flight = [record(2, &hello), record(11, &chain), record(12, &key), record(14, &[])];
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        let serving = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream.write_all(&flight.concat()).await.unwrap();
+            stream
+        };
+        let (_stream, response) = tokio::join!(serving, client().unwrap().get(url).send());
+        let error = format!("{:?}", response.unwrap_err());
+        assert!(error.contains("sent 50 CA certificates"), "{error}");
+    }
 }

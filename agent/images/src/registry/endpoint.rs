@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::header::{AUTHORIZATION, HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Client, ClientBuilder, Identity, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::Mutex;
 use tokio_rustls::rustls::crypto::ring;
 
@@ -15,6 +15,7 @@ use super::credentials::Keychain;
 use super::hosts::{Capability, HostSettings, is_loopback};
 use super::login::Session;
 use super::{HostsError, RegistryFault};
+use crate::https::https_config;
 use crate::lookups::NameResolver;
 
 /// Maximum number of redirects per request.
@@ -42,27 +43,15 @@ impl Endpoint {
         keychain: &Arc<Keychain>,
         stall_timeout: Duration,
     ) -> Result<Endpoint, HostsError> {
-        // Install rustls' crypto provider. This fails harmlessly if a provider is already installed.
-        let _ = ring::default_provider().install_default();
-        let builder = || {
-            let mut builder = Client::builder()
-                .dns_resolver(NameResolver)
-                .redirect(Policy::none())
-                .connect_timeout(stall_timeout)
-                .read_timeout(stall_timeout)
-                .tls_danger_accept_invalid_certs(settings.skip_verify)
-                .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")));
-            if let Some(identity) = &settings.identity {
-                builder = builder.identity(identity.clone());
-            }
-            if is_loopback(&settings.url) { builder.no_proxy() } else { builder }
-        };
-        let certificates = || settings.certificates.iter().cloned();
-        // If loading the system's CA certificates fails, use only the configured certificates. A machine without CA
-        // certificates can still use a private CA or plain HTTP.
-        let client = builder().tls_certs_merge(certificates()).build();
-        let client = client.or_else(|_| builder().tls_certs_only(certificates()).build());
-        let client = client.map_err(|_| HostsError {
+        let builder = Client::builder()
+            .dns_resolver(NameResolver)
+            .redirect(Policy::none())
+            .connect_timeout(stall_timeout)
+            .read_timeout(stall_timeout)
+            .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")));
+        let builder = if is_loopback(&settings.url) { builder.no_proxy() } else { builder };
+        let client = with_tls(builder, &settings).and_then(|builder| builder.build().ok());
+        let client = client.ok_or_else(|| HostsError {
             host: settings.host.clone(),
             problem: "could not set up TLS with the configured certificates".to_owned(),
         })?;
@@ -212,6 +201,23 @@ impl Endpoint {
             url.query_pairs_mut().append_pair("ns", namespace);
         }
         url
+    }
+}
+
+/// Applies the host's TLS settings. Returns `None` if a configured certificate is invalid.
+fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBuilder> {
+    let identity_pem = settings.identity_pem.as_deref();
+    if !settings.skip_verify {
+        let config = https_config(&settings.certificates, identity_pem).ok()?;
+        return Some(builder.tls_backend_preconfigured(config));
+    }
+    // reqwest's own TLS settings are safe here, because they ignore the server's chain. They need a default crypto
+    // provider. Installing it fails harmlessly if a provider is already installed.
+    let _ = ring::default_provider().install_default();
+    let builder = builder.tls_danger_accept_invalid_certs(true);
+    match identity_pem {
+        Some(pem) => Some(builder.identity(Identity::from_pem(pem).ok()?)),
+        None => Some(builder),
     }
 }
 

@@ -9,8 +9,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use reqwest::header::{HeaderMap, HeaderName};
-use reqwest::{Certificate, Identity, Url};
+use reqwest::{Identity, Url};
 use serde::Deserialize;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use super::HostsError;
 use crate::config::ImagesConfig;
@@ -39,8 +41,9 @@ pub(super) struct HostSettings {
     /// True if plain HTTP may be used when the server turns out not to use TLS.
     pub(super) may_use_http: bool,
     pub(super) capabilities: Vec<Capability>,
-    pub(super) certificates: Vec<Certificate>,
-    pub(super) identity: Option<Identity>,
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    /// The client certificate and its private key.
+    pub(super) identity_pem: Option<Vec<u8>>,
     pub(super) skip_verify: bool,
     pub(super) headers: HeaderMap,
     pub(super) token_services: Vec<String>,
@@ -163,7 +166,7 @@ impl Section {
             namespace: (!is_registry).then(|| registry.to_owned()),
             host: if is_registry { registry.to_owned() } else { host },
             certificates: self.certificates(directory)?,
-            identity: self.identity(directory)?,
+            identity_pem: self.identity_pem(directory)?,
             headers: self.headers()?,
             capabilities: self.capabilities.unwrap_or(vec![Capability::Resolve, Capability::Pull]),
             skip_verify: self.skip_verify,
@@ -171,10 +174,11 @@ impl Section {
         })
     }
 
-    fn certificates(&self, directory: &Path) -> Result<Vec<Certificate>, String> {
+    fn certificates(&self, directory: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
         let mut certificates = Vec::new();
         for file in self.ca.iter().flat_map(List::items) {
-            let bundle = Certificate::from_pem_bundle(&read(directory, file)?).ok();
+            let pem = read(directory, file)?;
+            let bundle = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().ok();
             let bundle = bundle.filter(|bundle| !bundle.is_empty());
             certificates
                 .extend(bundle.ok_or(format!("{} has no PEM certificate", file.display()))?);
@@ -182,14 +186,15 @@ impl Section {
         Ok(certificates)
     }
 
-    fn identity(&self, directory: &Path) -> Result<Option<Identity>, String> {
+    fn identity_pem(&self, directory: &Path) -> Result<Option<Vec<u8>>, String> {
         let Some(files) = self.client.iter().flat_map(List::items).next() else { return Ok(None) };
         let files = files.items().iter().filter(|file| !file.as_os_str().is_empty());
         let pems = files.map(|file| read(directory, file)).collect::<Result<Vec<_>, _>>()?;
-        let identity = Identity::from_pem(&pems.join(&b'\n'));
-        identity
-            .map(Some)
-            .map_err(|_| "`client` must name a PEM certificate and its key".to_owned())
+        let pem = pems.join(&b'\n');
+        match Identity::from_pem(&pem) {
+            Ok(_) => Ok(Some(pem)),
+            Err(_) => Err("`client` must name a PEM certificate and its key".to_owned()),
+        }
     }
 
     fn headers(&self) -> Result<HeaderMap, String> {

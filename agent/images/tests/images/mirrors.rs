@@ -76,6 +76,22 @@ async fn trusts_a_private_ca_only_if_it_is_configured() {
 }
 
 #[tokio::test]
+async fn rejects_registry_whose_certificates_form_too_many_paths() {
+    let (agent, key) = (Agent::new(), KeyPair::generate().unwrap());
+    let authorities = [(); 8].map(|()| certificate_authority());
+    let parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let mut chain = parameters.signed_by(&key, &authorities[0]).unwrap().pem();
+    chain.extend(authorities.iter().map(|authority| authority.pem()));
+    let tls = json!({
+        "certificate": agent.write("cert.pem", chain),
+        "key": agent.write("key.pem", key.serialize_pem()),
+    });
+    let registry = DockerRegistry::start(Value::Null, tls).await;
+    let reference = format!("{}/app", registry.host);
+    assert_fails(agent.pull(&reference).await, "too many paths");
+}
+
+#[tokio::test]
 async fn does_not_fall_back_to_http_if_https_is_configured() {
     let (agent, registry) = (Agent::new(), Registry::start());
     let reference = registry.push("app", &sample());
