@@ -104,7 +104,8 @@ pub async fn serve(
         if let Err(error) = prepare(&stream, limits.peer) {
             tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
-        let (unread, priority) = (unread.connection(), Priority::default());
+        let (unread, priority) =
+            (unread.connection_of(permit.authenticated()), Priority::default());
         let mut served = ConnectionService {
             router: router.clone(),
             limits,

@@ -3,15 +3,17 @@
 //!
 //! Each chunk is counted from the time it is passed to the connection until it is sent. [`ResponseMemory`] counts
 //! responses that are built in full and then sent in chunks. Incomplete requests are counted too. If the total
-//! exceeds the limit, the connection that holds the most is closed, so only the offending peer is affected.
+//! exceeds the limit, the principal that holds the most loses its largest connection, so only the offending peer is
+//! affected. All unauthenticated connections count as one principal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
 use http::Extensions;
+use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
 use crate::connection_limiter::is_due;
@@ -37,8 +39,8 @@ pub(crate) struct UnreadResponses {
 
 #[derive(Debug)]
 struct Shared {
-    /// Memory limit, in bytes, for the unread responses of all connections together. Above it, the connections that
-    /// hold the most are closed.
+    /// Memory limit, in bytes, for the unread responses of all connections together. Above it, connections are
+    /// closed.
     limit: usize,
     total: AtomicUsize,
     /// When `total` exceeds this threshold, the server scans all connections for those to close. The threshold is
@@ -89,6 +91,7 @@ impl Connections {
 /// The unread responses of one connection.
 #[derive(Debug, Default)]
 struct Backlog {
+    principal: ConnectionPrincipal,
     pieces: AtomicUsize,
     bytes: AtomicUsize,
     is_closing: AtomicBool,
@@ -103,9 +106,15 @@ impl UnreadResponses {
         }
     }
 
-    /// Registers a new connection and returns the handle that counts its memory.
+    /// Registers a connection that never authenticates.
+    #[cfg(test)]
     pub(crate) fn connection(&self) -> Arc<ConnectionMemory> {
-        let backlog = Arc::<Backlog>::default();
+        self.connection_of(ConnectionPrincipal::default())
+    }
+
+    /// Registers a new connection and returns the handle that counts its memory.
+    pub(crate) fn connection_of(&self, principal: ConnectionPrincipal) -> Arc<ConnectionMemory> {
+        let backlog = Arc::new(Backlog { principal, ..Backlog::default() });
         let mut connections = self.connections();
         let key = connections.next;
         connections.next += 1;
@@ -113,9 +122,9 @@ impl UnreadResponses {
         Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
 
-    /// Closes the connections with the most unread bytes until the rest are within the limit. The largest connection is
-    /// exempt if it holds only one response. The state of a large cluster can exceed the limit on its own, and clients
-    /// must still be able to fetch it.
+    /// Closes the largest connection of the principal with the most unread bytes, until the rest are within the limit.
+    /// The largest connection of all is exempt if it holds only one response. The state of a large cluster can exceed
+    /// the limit on its own, and clients must still be able to fetch it.
     fn shed(&self) {
         let mut connections = self.connections();
         // Check again: another thread may have closed connections while this thread waited for the lock.
@@ -129,13 +138,23 @@ impl UnreadResponses {
         // Other threads change the sizes during the sort. Cache the keys, because a sort may panic if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE);
-        let mut total: usize = open.iter().map(|backlog| held(backlog)).sum();
+        let mut by_principal = BTreeMap::<_, Vec<_>>::new();
+        for backlog in open {
+            let own = by_principal.entry(backlog.principal.principal()).or_default();
+            own.push((held(backlog), backlog));
+        }
+        let mut groups = Vec::from_iter(by_principal.into_values());
+        let sums = groups.iter().map(|group| group.iter().map(|(bytes, _)| bytes).sum::<usize>());
+        let mut sums = BinaryHeap::from_iter(sums.zip(0_usize..));
+        let mut total: usize = sums.iter().map(|(sum, _)| sum).sum();
         let mut closed = 0;
         while total > self.shared.limit {
-            let Some(largest) = open.pop() else { break };
+            let Some((sum, group)) = sums.pop() else { break };
+            let Some((bytes, largest)) = groups[group].pop() else { continue };
             largest.is_closing.store(true, Ordering::Relaxed);
             largest.close.notify_one();
-            total = total.saturating_sub(held(largest));
+            sums.push((sum - bytes, group));
+            total -= bytes;
             closed += 1;
         }
         connections.report(closed);
@@ -316,6 +335,28 @@ mod tests {
         assert!(is_closed(&greedy) && !is_closed(&single));
         drop((large, lists));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
+    }
+
+    /// Regression test: thousands of unfinished TLS handshakes made the master close the stream of a framework, because
+    /// that stream held more than any one of them.
+    #[test]
+    fn many_small_connections_do_not_displace_another_principal() {
+        for attacker in [None, Some("attacker")] {
+            let unread = UnreadResponses::new(100_000);
+            let connect = |name: Option<&str>| {
+                let (principal, mut extensions) =
+                    (ConnectionPrincipal::default(), Extensions::new());
+                extensions.insert(principal.clone());
+                name.into_iter().for_each(|name| ConnectionPrincipal::record(&extensions, name));
+                unread.connection_of(principal)
+            };
+            let victim = connect(Some("victim"));
+            let _events = [(); 10].map(|()| victim.count(3000));
+            let flood = [(); 100].map(|()| connect(attacker));
+            let _handshakes = flood.each_ref().map(|connection| connection.count(1000));
+            assert!(!is_closed(&victim), "{attacker:?}");
+            assert!(flood.iter().any(|connection| is_closed(connection)), "{attacker:?}");
+        }
     }
 
     #[test]
