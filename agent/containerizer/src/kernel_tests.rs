@@ -42,10 +42,17 @@ fn launcher() -> PathBuf {
             // Build the launcher here, because `cargo test` does not build the binaries of other packages.
             // `--workspace` selects the same Cargo features as in the launcher's own tests.
             if let Some(cargo) = std::env::var_os("CARGO") {
-                let built = Command::new(cargo)
-                    .args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"])
-                    .status()
-                    .expect("cargo runs");
+                let mut build = Command::new(cargo);
+                build.args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"]);
+                // `cargo test` has set variables that describe this crate. The build script of ring watches them, so
+                // this build and the next would both recompile ring and everything that depends on it.
+                for (name, _) in std::env::vars_os() {
+                    let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+                    if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                        build.env_remove(name);
+                    }
+                }
+                let built = build.status().expect("cargo runs");
                 assert!(built.success(), "mezzo-launcher could not be built");
             }
             let tests = std::env::current_exe().expect("own path");
