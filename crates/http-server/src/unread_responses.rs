@@ -138,22 +138,27 @@ impl UnreadResponses {
         // Other threads change the sizes during the sort. Cache the keys, because a sort may panic if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE);
+        let mut total = 0;
         let mut by_principal = BTreeMap::<_, Vec<_>>::new();
         for backlog in open {
+            let bytes = held(backlog);
+            total += bytes;
             let own = by_principal.entry(backlog.principal.principal()).or_default();
-            own.push((held(backlog), backlog));
+            // Do not blame a principal for one idle stream per connection: thousands of agents may share a principal.
+            let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
+            own.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }
         let mut groups = Vec::from_iter(by_principal.into_values());
-        let sums = groups.iter().map(|group| group.iter().map(|(bytes, _)| bytes).sum::<usize>());
-        let mut sums = BinaryHeap::from_iter(sums.zip(0_usize..));
-        let mut total: usize = sums.iter().map(|(sum, _)| sum).sum();
+        let blame =
+            groups.iter().map(|group| group.iter().map(|(.., blamed)| blamed).sum::<usize>());
+        let mut blame = BinaryHeap::from_iter(blame.zip(0_usize..));
         let mut closed = 0;
         while total > self.shared.limit {
-            let Some((sum, group)) = sums.pop() else { break };
-            let Some((bytes, largest)) = groups[group].pop() else { continue };
+            let Some((sum, group)) = blame.pop() else { break };
+            let Some((largest, bytes, blamed)) = groups[group].pop() else { continue };
             largest.is_closing.store(true, Ordering::Relaxed);
             largest.close.notify_one();
-            sums.push((sum - bytes, group));
+            blame.push((sum - blamed, group));
             total -= bytes;
             closed += 1;
         }
@@ -282,6 +287,13 @@ mod tests {
         connection.backlog.is_closing.load(Ordering::Relaxed)
     }
 
+    fn connect(unread: &UnreadResponses, name: Option<&str>) -> Arc<ConnectionMemory> {
+        let (principal, mut extensions) = (ConnectionPrincipal::default(), Extensions::new());
+        extensions.insert(principal.clone());
+        name.into_iter().for_each(|name| ConnectionPrincipal::record(&extensions, name));
+        unread.connection_of(principal)
+    }
+
     fn bytes(length: usize) -> Bytes {
         Bytes::from(vec![b'x'; length])
     }
@@ -342,21 +354,25 @@ mod tests {
     #[test]
     fn many_small_connections_do_not_displace_another_principal() {
         for attacker in [None, Some("attacker")] {
-            let unread = UnreadResponses::new(100_000);
-            let connect = |name: Option<&str>| {
-                let (principal, mut extensions) =
-                    (ConnectionPrincipal::default(), Extensions::new());
-                extensions.insert(principal.clone());
-                name.into_iter().for_each(|name| ConnectionPrincipal::record(&extensions, name));
-                unread.connection_of(principal)
-            };
-            let victim = connect(Some("victim"));
+            let unread = UnreadResponses::new(1_000_000);
+            let victim = connect(&unread, Some("victim"));
             let _events = [(); 10].map(|()| victim.count(3000));
-            let flood = [(); 100].map(|()| connect(attacker));
-            let _handshakes = flood.each_ref().map(|connection| connection.count(1000));
+            let flood = [(); 100].map(|()| connect(&unread, attacker));
+            let _handshakes = flood.each_ref().map(|connection| connection.count(10_000));
             assert!(!is_closed(&victim), "{attacker:?}");
             assert!(flood.iter().any(|connection| is_closed(connection)), "{attacker:?}");
         }
+    }
+
+    #[test]
+    fn closes_slow_reader_before_idle_streams_of_a_larger_principal() {
+        let unread = UnreadResponses::new(100 * STREAM_BYTES);
+        let agents = [(); 80].map(|()| connect(&unread, Some("agent")));
+        let _links = agents.each_ref().map(|agent| agent.count(STREAM_BYTES));
+        let reader = connect(&unread, Some("reader"));
+        let _responses = [(); 30].map(|()| reader.count(STREAM_BYTES));
+        assert!(is_closed(&reader));
+        assert!(!agents.iter().any(|agent| is_closed(agent)));
     }
 
     #[test]
