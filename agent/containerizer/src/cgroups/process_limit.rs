@@ -58,9 +58,12 @@ impl RefusedForks {
             return Ok(true);
         }
         if has_own_risen {
-            // `pids.peak` came with Linux 6.1. Without that file, assume that the container stayed below its limit.
+            // `pids.peak` came with Linux 6.1. Without that file, the container's counter proves nothing: a task near its
+            // own limit must not be excused for ever.
             let peak = optional(files::read_number(&dir.join("pids.peak")))?;
-            return Ok(peak < files::read_number(&dir.join("pids.max"))?);
+            if peak > 0 {
+                return Ok(peak < files::read_number(&dir.join("pids.max"))?);
+            }
         }
         Ok(has_shared_risen)
     }
@@ -100,6 +103,7 @@ mod tests {
             ("pids.current", "20"),
             ("c/pids.max", "100"),
             ("c/pids.current", "10"),
+            ("c/pids.peak", "10"),
         ];
         for (name, text) in idle.iter().chain(changes) {
             fs::write(root.path().join(name), text).unwrap();
@@ -120,6 +124,8 @@ mod tests {
     fn ignores_refusals_by_limits_of_containers() {
         let own = [("c/pids.events", "max 1"), ("c/pids.peak", "100")];
         assert_eq!(readings(&own), [false, false]);
+        // A peak of 0 stands for a kernel without `pids.peak`.
+        assert_eq!(readings(&[("c/pids.events", "max 1"), ("c/pids.peak", "0")]), [false, false]);
         // This counter of the root includes refusals by the limits of other containers.
         assert_eq!(readings(&[("pids.events", "max 1")]), [false, false]);
     }
