@@ -48,6 +48,9 @@ pub(crate) fn open_path(
                 return Err(Errno::EXDEV);
             }
             reached.pop();
+            if components.remaining.last().is_some_and(|next| next == "..") {
+                continue;
+            }
             components.count(reached.iter().count())?;
             current = Some(open_without_links(directory, &reached, OFlag::O_DIRECTORY, links)?);
             continue;
