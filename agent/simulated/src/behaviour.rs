@@ -18,11 +18,11 @@ impl CommandBehaviour {
     /// `sleep infinity`, runs until it is killed.
     ///
     /// ```
-    /// # use mezzo_agent_simulated::Plan;
+    /// # use mezzo_agent_simulated::CommandBehaviour;
     /// # use mezzo_proto::v1::CommandInfo;
     /// let command = CommandInfo { value: Some("sleep 1.5; exit 3".into()), ..Default::default() };
-    /// let plan = Plan::of(&command);
-    /// assert_eq!((plan.runs.unwrap().as_millis(), plan.exit_code), (1500, 3));
+    /// let behaviour = CommandBehaviour::of(&command);
+    /// assert_eq!((behaviour.runs.unwrap().as_millis(), behaviour.exit_code), (1500, 3));
     /// ```
     pub fn of(command: &CommandInfo) -> CommandBehaviour {
         let value = command.value();
