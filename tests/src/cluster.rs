@@ -454,6 +454,8 @@ impl Cluster {
             }
         };
         command.arg(daemon).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
+        // Otherwise the agent would remove the images of a test whenever the machine's disk is nearly full.
+        command.env("MEZZO_IMAGE_DISK_HEADROOM", "0");
         command.envs(self.options.environment.iter().cloned());
         Ok((command, log))
     }

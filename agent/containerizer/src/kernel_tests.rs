@@ -145,6 +145,8 @@ impl Fixture {
         config.cgroups_root = root.to_owned();
         config.isolation.push_str(",gpus");
         config.isolation_options = options;
+        // Keeps cached files even if the machine's disk is nearly full.
+        config.images.disk_headroom = 0.0;
         // eBPF accounting is covered by the tests of the whole agent instead.
         config.accounts.enabled = false;
         config.agent_endpoint = "127.0.0.1:5051".to_owned();
