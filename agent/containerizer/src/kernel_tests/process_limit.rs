@@ -20,7 +20,7 @@ class Handler(socketserver.StreamRequestHandler):
         while self.rfile.readline().strip(): pass
         self.wfile.write(b'HTTP/1.1 200 OK\r\n\r\n')
 server = socketserver.ThreadingTCPServer(('127.0.0.1', 0), Handler)
-print(server.server_address[1], flush=True); open('ready', 'w').close()
+print(server.server_address[1], flush=True)
 server.serve_forever()
 ";
 
@@ -71,7 +71,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", &python(SERVER)));
     f.started().await;
-    f.file_created("victim", "ready").await;
+    f.until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
     let port = f.output("victim", "stdout").trim().parse().expect("a port");
     let http = || Check {
         probe: Probe::Http { https: false, ipv6: false, port, path: "/".to_owned() },
