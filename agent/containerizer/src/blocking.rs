@@ -4,6 +4,7 @@
 //! each blocking step would cost two thread wake-ups per step. So the whole future is polled on tokio's blocking thread
 //! pool instead. A launch that is never pending moves to the pool only once, and a pending launch occupies no thread.
 
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
@@ -55,23 +56,31 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
 /// beyond [`DELAYABLE_IN_POOL`] get a new thread, if one can be started.
 pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) {
     static IN_POOL: Semaphore = Semaphore::const_new(DELAYABLE_IN_POOL);
-    let (running, ended) = oneshot::channel::<()>();
     let permit = IN_POOL.try_acquire().ok();
-    if permit.is_none() {
-        let work = work.clone();
-        let spawned = thread::Builder::new().spawn(move || {
-            // Dropping `running` ends the wait.
-            let _running = running;
-            work();
-        });
-        if spawned.is_ok() {
-            let _ = ended.await;
-            return;
-        }
+    if permit.is_none()
+        && let Ok(ended) = spawn_detached("delayable", work.clone())
+    {
+        let _ = ended.await;
+        return;
     }
     let in_pool = task::spawn_blocking(move || {
         let _permit = permit;
         work();
     });
     let _ = in_pool.await;
+}
+
+/// Starts `work` on a new thread. The returned channel closes when `work` has ended or panicked.
+///
+/// The thread is outside tokio's blocking thread pool, which launches need and the agent's exit waits for.
+pub(crate) fn spawn_detached(
+    name: &str,
+    work: impl FnOnce() + Send + 'static,
+) -> io::Result<oneshot::Receiver<()>> {
+    let (running, ended) = oneshot::channel();
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let _running = running;
+        work();
+    })?;
+    Ok(ended)
 }

@@ -14,17 +14,18 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread;
 use std::time::Duration;
 
 use mezzo_types::ContainerId;
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
 
 use super::changes::AsyncInotify;
 use super::log::{Log, LogLimits, LogLocks, Method};
+use crate::blocking::spawn_detached;
 
 /// Delay between a write to an output file and the check whether the file needs rotation.
 const CHECK_DELAY: Duration = Duration::from_secs(1);
@@ -151,7 +152,13 @@ impl Rotation {
         let Some(method) = rotator.method else { return };
         rotator.state().of.entry(container.clone()).or_default();
         let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
-        run_detached(CHECK_TIMEOUT, move || rotator.recover(&id, &sandbox, method));
+        // The channel of `start_thread` has no blocking wait with a timeout.
+        let (running, ended) = mpsc::sync_channel::<()>(0);
+        start_thread(move || {
+            let _running = running;
+            rotator.recover(&id, &sandbox, method);
+        });
+        let _ = ended.recv_timeout(CHECK_TIMEOUT);
     }
 
     /// Stops watching the output of an ended container.
@@ -261,9 +268,10 @@ impl Rotator {
                     self.note(&events);
                     self.state().start_round();
                     let (this, runtime) = (Arc::clone(&self), Handle::current());
-                    let check = move || this.check_due(&runtime);
-                    // If the checks do not finish, the next iteration continues with the remaining files.
-                    let _ = spawn_blocking(move || run_detached(CHECK_TIMEOUT, check)).await;
+                    if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
+                        // If the checks do not finish, the next iteration continues with the remaining files.
+                        let _ = timeout(CHECK_TIMEOUT, ended).await;
+                    }
                 }
             }
         }
@@ -338,8 +346,9 @@ impl Rotator {
         // The semaphore is never closed.
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
         let file = Arc::clone(&watched);
-        let rotate = move || self.rotate(key, &file);
-        if !spawn_blocking(move || run_detached(ROTATION_TIMEOUT, rotate)).await.unwrap_or(false) {
+        if let Some(ended) = start_thread(move || self.rotate(key, &file)) {
+            let _ = timeout(ROTATION_TIMEOUT, ended).await;
+        } else {
             watched.rotating.store(false, Ordering::Release);
         }
     }
@@ -384,21 +393,11 @@ impl WatchedFile {
     }
 }
 
-/// Runs `work` on a new thread, and waits for at most `timeout`. Returns whether the thread has started.
-///
-/// The thread is not one of the runtime's blocking threads, which launches need and the agent's exit waits for.
-fn run_detached(timeout: Duration, work: impl FnOnce() + Send + 'static) -> bool {
-    let (running, ended) = mpsc::sync_channel::<()>(0);
-    let spawned = thread::Builder::new().name("log-rotation".to_owned()).spawn(move || {
-        let _running = running;
-        work();
-    });
-    if let Err(error) = &spawned {
-        tracing::warn!(%error, "could not start a thread for log rotation");
-    }
-    // Dropping `running` ends the wait.
-    let _ = ended.recv_timeout(timeout);
-    spawned.is_ok()
+/// Calls [`spawn_detached`], and logs a failure.
+fn start_thread(work: impl FnOnce() + Send + 'static) -> Option<oneshot::Receiver<()>> {
+    spawn_detached("log-rotation", work)
+        .inspect_err(|error| tracing::warn!(%error, "could not start a thread for log rotation"))
+        .ok()
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 use std::fs;
+use std::thread;
 use std::time::Instant;
 
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 use super::*;
 
@@ -42,4 +43,17 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     rotation.watch_again(&"recovered".into(), blocked.path());
     rotation.watch_again(&"other".into(), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
+}
+
+#[test]
+fn rotates_while_blocking_thread_pool_is_full() {
+    let runtime = Builder::new_multi_thread().max_blocking_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let (_release, released) = mpsc::channel::<()>();
+    runtime.spawn_blocking(move || released.recv());
+    let (sandbox, outputs) = full_sandbox();
+    let rotation = Rotation::start(sandbox.path(), LIMITS, LogLocks::default()).unwrap();
+
+    rotation.watch(&"running".into(), sandbox.path(), outputs.map(OwnedFd::from).each_ref());
+    wait_until("the rotation", || sandbox.path().join("stdout.1").exists());
 }
