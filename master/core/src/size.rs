@@ -14,7 +14,9 @@ mod tasks;
 use mezzo_proto::v1;
 use prost::Message;
 
-pub(crate) use calls::{LISTED_ROLES_MAX, call, is_cheap_to_parse, resource_lists, values};
+pub(crate) use calls::{
+    LISTED_ROLES_MAX, call, is_cheap_to_parse, resource_lists, tasks_of, values,
+};
 pub use commands::COMMAND_BYTES_MAX;
 pub(crate) use commands::operator_command;
 pub(crate) use memory::{of_agent, of_held_role, of_role, of_task};

@@ -64,6 +64,12 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
     values(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
 }
 
+/// Returns the tasks in an operation's `launch` and `launch_group` fields, regardless of its type.
+pub(crate) fn tasks_of(operation: &v1::offer::Operation) -> impl Iterator<Item = &v1::TaskInfo> {
+    let launched = operation.launch.iter().flat_map(|launch| &launch.task_infos);
+    launched.chain(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks))
+}
+
 /// Returns the resource lists of an operation, regardless of its type. Tasks and executors are not included.
 pub(crate) fn resource_lists(
     operation: &v1::offer::Operation,
@@ -104,13 +110,10 @@ pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
 pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
     let mut visits = 0;
     for operation in operations {
-        let group = operation.launch_group.iter();
-        let tasks = operation.launch.iter().flat_map(|launch| &launch.task_infos);
-        let tasks = tasks.chain(group.clone().flat_map(|group| &group.task_group.tasks));
-        let executors = tasks.clone().filter_map(|task| task.executor.as_ref());
-        let executors = executors.chain(group.map(|group| &group.executor));
+        let executors = tasks_of(operation).filter_map(|task| task.executor.as_ref());
+        let executors = executors.chain(operation.launch_group.iter().map(|group| &group.executor));
         let lists = resource_lists(operation)
-            .chain(tasks.map(|task| &task.resources[..]))
+            .chain(tasks_of(operation).map(|task| &task.resources[..]))
             .chain(executors.map(|executor| &executor.resources[..]));
         visits += lists.map(parsing_steps).sum::<usize>();
     }

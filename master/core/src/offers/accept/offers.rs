@@ -9,7 +9,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, TaskId};
 
 use crate::master::Master;
 use crate::offers::Offer;
-use crate::size::shortened;
+use crate::size::{shortened, tasks_of};
 use crate::tasks::{from_master, lost_or};
 
 impl Master {
@@ -67,9 +67,7 @@ impl Master {
         let aware = self.frameworks.get(framework).is_some_and(|f| f.partition_aware());
         let state = lost_or(aware, TaskState::TaskDropped);
         for operation in operations {
-            let launch = operation.launch.iter().flat_map(|l| &l.task_infos);
-            let group = operation.launch_group.iter().flat_map(|l| &l.task_group.tasks);
-            for task in launch.chain(group) {
+            for task in tasks_of(operation) {
                 let status = from_master(
                     now,
                     &TaskId::from(&task.task_id),

@@ -11,7 +11,7 @@ use super::transaction::count_tasks;
 use crate::agents::Agent;
 use crate::master::Master;
 use crate::offers::Offer;
-use crate::size::{resource_bytes, resource_lists};
+use crate::size::{resource_bytes, resource_lists, tasks_of};
 
 /// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth of a second.
 const WORK_MAX: usize = 1_500_000;
@@ -56,7 +56,7 @@ impl Master {
         let Some((offer, agent)) = self.first_offer(accept) else { return Ok(()) };
         // The reservations of other roles count only if a task uses a shared volume. The allocator then recomputes all
         // free resources of the agent.
-        let mut wanted = tasks_of(operations).flat_map(|task| &task.resources);
+        let mut wanted = operations.iter().flat_map(tasks_of).flat_map(|task| &task.resources);
         let scanned = if wanted.any(|resource| resource.shared.is_some()) {
             agent.total().to_proto()
         } else {
@@ -110,16 +110,9 @@ impl Master {
     fn destroy_work(&self, agent: &Agent, accept: &call::Accept) -> usize {
         let placed = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
         let placed = placed.map(|task| task.resources.iter().count());
-        let launched = tasks_of(&accept.operations).map(|task| task.resources.len());
+        let launched = accept.operations.iter().flat_map(tasks_of).map(|task| task.resources.len());
         placed.chain(launched).map(|resources| resources.max(TASK_WORK)).sum()
     }
-}
-
-/// Returns the tasks of all LAUNCH and LAUNCH_GROUP operations.
-fn tasks_of(operations: &[v1::offer::Operation]) -> impl Iterator<Item = &v1::TaskInfo> {
-    let launched = operations.iter().flat_map(|of| &of.launch).flat_map(|of| &of.task_infos);
-    let groups = operations.iter().flat_map(|of| &of.launch_group);
-    launched.chain(groups.flat_map(|of| &of.task_group.tasks))
 }
 
 /// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every `LABEL_BYTES` of its size,
