@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::output_saver::OutputSaver;
 use crate::cgroups::RefusedForks;
-use crate::checks::{Target, excuse_failure};
+use crate::checks::{Target, excuse_failure, record_baseline};
 use crate::launch::LaunchError;
 use crate::process::ExitWatch;
 use crate::shared::Shared;
@@ -70,8 +70,10 @@ pub(crate) struct ContainerTask {
     /// left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
-    /// Counts of refused forks at the previous failure of the health check.
+    /// Counts of refused forks before the first probe of the health check, or at its previous failure.
     refused_forks: Arc<RefusedForks>,
+    /// True once this run of the agent has started a probe of the health check.
+    has_probed_health: bool,
     /// Signals that arrived before the command started. They are sent once the command runs.
     deferred_signals: Vec<i32>,
     deferred_updates: Vec<Update>,
@@ -95,6 +97,7 @@ impl ContainerTask {
             last_output: None,
             checks: JoinSet::new(),
             refused_forks: Arc::default(),
+            has_probed_health: false,
             deferred_signals: Vec::new(),
             deferred_updates: Vec::new(),
         })
@@ -209,7 +212,12 @@ impl ContainerTask {
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
         let refused_forks = Arc::clone(&self.refused_forks);
+        let needs_baseline = kind == CheckKind::Health && !self.has_probed_health;
+        self.has_probed_health |= needs_baseline;
         self.checks.spawn(async move {
+            if needs_baseline {
+                record_baseline(&target, Arc::clone(&refused_forks)).await;
+            }
             let launcher = {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()

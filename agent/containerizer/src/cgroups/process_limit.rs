@@ -12,8 +12,9 @@
 //! counter has risen and both limits have room again, the agent blames the shared limit, unless `pids.peak` shows that
 //! the container once reached its own limit.
 //!
-//! The agent reads the counters only after a failed probe of a health check. A fork that was refused long ago can
-//! therefore make the agent ignore one failure, which delays a kill by one probe.
+//! The agent reads the counters only before the first probe of a health check and after each failed probe. A fork that
+//! was refused long ago, but after the first probe began, can therefore make the agent ignore one failure. That delays a
+//! kill by one probe.
 
 use std::io;
 use std::path::Path;

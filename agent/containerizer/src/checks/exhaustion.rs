@@ -8,6 +8,11 @@ use tokio::task;
 use super::{Target, network};
 use crate::cgroups::RefusedForks;
 
+/// Reads the counts of refused forks, so that [`excuse_failure`] considers only later refusals.
+pub(crate) async fn record_baseline(target: &Target, forks: Arc<RefusedForks>) {
+    lacks_processes(target, forks).await;
+}
+
 /// Turns the failure of a health check into `Unavailable` if a resource that all tasks share is exhausted. Does no I/O
 /// for any other outcome.
 pub(crate) async fn excuse_failure(

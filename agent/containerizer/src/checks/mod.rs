@@ -38,7 +38,7 @@ use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::Semaphore;
 
-pub(crate) use self::exhaustion::excuse_failure;
+pub(crate) use self::exhaustion::{excuse_failure, record_baseline};
 use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
 

@@ -115,3 +115,18 @@ async fn health_check_is_unavailable_if_process_ids_ran_out_briefly() {
     f.remove_task("victim").await;
     f.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_check_fails_if_process_ids_ran_out_before_task_started() {
+    let mut f = Fixture::new().await;
+    f.use_up_processes().await;
+    // Make a fork of the launcher fail too. Older kernels count the attacker's forks only in the attacker's cgroup.
+    f.check("attacker", "true").await;
+    f.remove_task("attacker").await;
+
+    f.containers.launch(spec("later", "exec sleep 1000"));
+    f.started().await;
+    assert_eq!(f.check("later", "exit 1").await, CheckOutcome::Exited(1));
+    f.remove_task("later").await;
+    f.finish().await;
+}
