@@ -13,7 +13,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
@@ -217,15 +217,12 @@ impl Files {
         let client =
             client.with_client_auth_cert(chain.clone(), private.clone_key()).map_err(unusable)?;
         // Make client certificates optional, because a client can also authenticate with a credential or a token.
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider))
-                .allow_unauthenticated()
-                .build()
-                .map_err(|error| unusable(rustls::Error::General(error.to_string())))?;
+        let verifier = BoundedClientVerifier::optional(authorities, Arc::clone(&provider))
+            .map_err(|error| unusable(rustls::Error::General(error.to_string())))?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_client_cert_verifier(Arc::new(BoundedClientVerifier(verifier)))
+            .with_client_cert_verifier(Arc::new(verifier))
             .with_single_cert(chain, private)
             .map_err(unusable)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

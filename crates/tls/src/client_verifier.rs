@@ -3,15 +3,34 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+};
 
 use crate::chain::bounded_intermediates;
 
-/// Rejects chains that are expensive to search, and then calls the wrapped verifier.
+/// Rejects chains that are expensive to search, and then calls rustls' `WebPkiClientVerifier`.
 #[derive(Debug)]
-pub struct BoundedClientVerifier(pub Arc<dyn ClientCertVerifier>);
+pub struct BoundedClientVerifier(Arc<dyn ClientCertVerifier>);
+
+impl BoundedClientVerifier {
+    /// Creates a verifier that trusts `roots`, and also accepts clients without a certificate.
+    ///
+    /// # Errors
+    /// Fails if `roots` is empty.
+    #[expect(clippy::disallowed_methods, reason = "the wrapped verifier gets only bounded chains")]
+    pub fn optional(
+        roots: Arc<RootCertStore>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, VerifierBuilderError> {
+        let builder = WebPkiClientVerifier::builder_with_provider(roots, provider);
+        builder.allow_unauthenticated().build().map(Self)
+    }
+}
 
 impl ClientCertVerifier for BoundedClientVerifier {
     fn verify_client_cert(

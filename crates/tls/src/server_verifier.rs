@@ -30,6 +30,7 @@ impl BoundedServerVerifier {
 }
 
 impl ServerCertVerifier for BoundedServerVerifier {
+    #[expect(clippy::disallowed_methods, reason = "the chain is bounded before the search")]
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

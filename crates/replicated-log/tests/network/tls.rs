@@ -34,6 +34,7 @@ impl Authority {
     }
 
     /// Configures node `id` to trust this CA and to use a certificate issued by `signer`.
+    #[expect(clippy::disallowed_methods, reason = "the test creates every certificate chain")]
     fn wiring(&self, id: u64, addresses: &Addresses, signer: &Authority) -> Wiring {
         let identity = signer.identity(id);
         let serving = ServerTlsConfig::new()

@@ -7,7 +7,6 @@ use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 
 use super::*;
@@ -56,12 +55,9 @@ fn verify(
     let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
     let (name, now) = (ServerName::try_from(HOST).unwrap(), UnixTime::now());
     let server = BoundedServerVerifier::new(Arc::clone(&roots), &provider);
-    let client = WebPkiClientVerifier::builder_with_provider(roots, provider).build().unwrap();
+    let client = BoundedClientVerifier::optional(roots, provider).unwrap();
     let result = server.verify_server_cert(leaf, chain, &name, &[], now).map(drop);
-    assert_eq!(
-        BoundedClientVerifier(client).verify_client_cert(leaf, chain, now).map(drop),
-        result
-    );
+    assert_eq!(client.verify_client_cert(leaf, chain, now).map(drop), result);
     result
 }
 
