@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use tokio_rustls::rustls;
+use tokio_rustls::rustls::CertificateError::{BadSignature, UnknownIssuer};
 
 /// Maximum length of the reason in a network or TLS error. A TLS error quotes names from the peer's certificate,
 /// which can be long.
@@ -34,6 +35,11 @@ pub enum RegistryFault {
 
     #[error(
         "the registry failed the TLS handshake: {0}; add its CA certificate to the agent's hosts.toml"
+    )]
+    UnknownCa(String),
+
+    #[error(
+        "the registry failed the TLS handshake: {0}; check the registry's certificate chain and TLS settings"
     )]
     Tls(String),
 
@@ -123,6 +129,12 @@ impl RegistryFault {
         };
         match cause.downcast_ref() {
             Some(rustls::Error::InvalidMessage(_)) => RegistryFault::PlainHttp,
+            // `BadSignature` results if a trusted CA has the same name as the registry's CA.
+            Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
+                RegistryFault::UnknownCa(reason())
+            }
+            // `mezzo_tls` reports an exceeded limit as `General`, which rustls displays as an "unexpected error".
+            Some(rustls::Error::General(message)) => RegistryFault::Tls(message.clone()),
             Some(_) => RegistryFault::Tls(reason()),
             None => RegistryFault::Network(reason()),
         }

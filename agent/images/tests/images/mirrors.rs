@@ -88,7 +88,9 @@ async fn rejects_registry_whose_certificates_form_too_many_paths() {
     });
     let registry = DockerRegistry::start(Value::Null, tls).await;
     let reference = format!("{}/app", registry.host);
-    assert_fails(agent.pull(&reference).await, "too many paths");
+    let expected = "handshake: the peer's CA certificates form too many paths; the limit is 20; \
+                    check the registry's certificate chain";
+    assert_fails(agent.pull(&reference).await, expected);
 }
 
 #[tokio::test]
