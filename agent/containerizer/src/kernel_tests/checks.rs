@@ -147,7 +147,7 @@ for pid in 1, 'self':
         memory.write(path.ljust(end - start, b'\0'))
     except OSError: pass
 print(open('/proc/self/environ', 'rb').read().startswith(path), flush=True)
-open('tried', 'w'); time.sleep(1000)
+time.sleep(1000)
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,7 +161,7 @@ async fn check_ignores_path_that_the_task_planted() {
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
     f.started().await;
-    f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+    f.until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
     // Kill the launcher. Its replacement does not know the task's environment, and the check must still not use the

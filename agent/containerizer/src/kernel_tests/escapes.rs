@@ -138,11 +138,11 @@ async fn set_uid_program_runs_as_the_task() {
         fs::copy("/usr/bin/id", &program).expect("copied");
         fs::set_permissions(&program, mode(0o4755)).expect("mode");
         let id = format!("{} -u", program.display());
-        let mut task = spec("c1", &format!("{id}; touch said; exec sleep 1000"));
+        let mut task = spec("c1", &format!("{id}; exec sleep 1000"));
         task.user = "nobody".to_owned();
         f.containers.launch(super::checks::with_command_check(task));
         f.started().await;
-        f.until("it has tried", |f| f.sandbox("c1").join("said").exists()).await;
+        f.until("it has tried", |f| f.output("c1", "stdout").ends_with('\n')).await;
         assert_eq!(f.output("c1", "stdout").trim(), uid);
         let check = format!("test $({id}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
