@@ -85,8 +85,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
 async fn raises_oom_score_of_executor_that_keeps_memory() {
     let mut f = Fixture::new().await;
     let line = "until [ -e go ]; do sleep 0.05; done; \
-        held=$(head -c 60000000 /dev/zero | tr '\\0' x); echo held; \
-        trap 'held=; echo given back' TERM; while :; do sleep 0.05; done";
+        held=$(head -c 60000000 /dev/zero | tr '\\0' x); \
+        trap 'held=; echo given back' TERM; echo held; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
     let (pid, _) = f.started().await;
     let change = async |f: &mut Fixture, mem, grant| {
