@@ -63,7 +63,8 @@ async fn check_runs_in_context_of_command() {
     task.user = "nobody".to_owned();
     f.containers.launch(task);
     let (pid, ticks) = f.started().await;
-    let world = "whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
+    let world = "until pgrep sleep >/dev/null; do :; done; \
+                 whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
                  cat /proc/self/cgroup > mine; cat /proc/2/cgroup > its; cmp mine its; exit 3";
     assert_eq!(f.check("c1", world).await, CheckOutcome::Exited(3));
     let sandbox = f.sandbox("c1").display().to_string();

@@ -120,7 +120,8 @@ fn runs_in_namespaces_of_container() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let script = "id -u; id -G; pwd; umask; uname -n; echo $WHO $HOME; cat /proc/1/comm; \
-                  pgrep -x sleep; env | grep -c .; ls /proc/self/fd | tr '\\n' ' '; echo; \
+                  until pgrep -x sleep; do :; done; \
+                  env | grep -c .; ls /proc/self/fd | tr '\\n' ' '; echo; \
                   grep -E '^(Sig(Blk|Ign)|CapEff)' /proc/self/status | tr -d '\\n\\t'; exit 5";
     let status = EnteredCommand::run(&fixture, pid, script).expect_ended();
     assert_eq!(status, 5 << 8);
