@@ -103,7 +103,7 @@ impl Drop for Root {
         }
         for dir in &dirs {
             let _ = fs::remove_dir(dir);
-            // Tests share the parent cgroup, so removing it succeeds only for the last test.
+            // Removing the parent succeeds only after its last child is gone.
             let _ = dir.parent().map(fs::remove_dir);
         }
     }
@@ -126,7 +126,7 @@ impl Fixture {
     async fn with(options: IsolationOptions) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let root = format!("mezzo-test-{}/containers-{number}", std::process::id());
+        let root = format!("mezzo-test-{}-containers-{number}/root", std::process::id());
         let home = tempfile::tempdir().expect("tempdir");
         let additional = options.additional.clone();
         let (containers, events) = Self::start_with(home.path(), &root, launcher(), options).await;

@@ -136,7 +136,7 @@ impl Root {
     fn of(facts: CgroupMounts) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("mezzo-test-{}/cgroups-{number}", std::process::id());
+        let name = format!("mezzo-test-{}-cgroups-{number}/root", std::process::id());
         let cgroups = Cgroups::open(&facts, &name, &ALL).expect("root and cgroups are writable");
         Root { cgroups, name, facts }
     }
@@ -162,7 +162,7 @@ impl Drop for Root {
         self.cgroups.remove_unused();
         for dir in self.directories() {
             if let Some(parent) = dir.parent() {
-                let _ = fs::remove_dir(parent); // Fails while other tests still use the parent.
+                let _ = fs::remove_dir(parent); // Fails while another root still uses the parent.
             }
         }
     }
