@@ -30,9 +30,9 @@ pub struct Masters {
     flags: Vec<String>,
 }
 
-/// Binds a free port without listening on it. The kernel then gives the port to no other test, even while its master is
-/// down. The master can still bind the port, because both sockets have `SO_REUSEADDR`.
-fn reserve_port() -> std::io::Result<TcpSocket> {
+/// Binds a free port without listening on it. The kernel then gives the port to no other test, even while its server is
+/// down. The server can still bind the port, because both sockets have `SO_REUSEADDR`.
+pub(crate) fn reserve_port() -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
     socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;

@@ -1,7 +1,7 @@
 //! A real image registry on loopback, with images that are built from Debian's busybox.
 
 use std::fs::{self, File};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -10,7 +10,9 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
+use crate::masters::reserve_port;
 use crate::timeouts::{output, scaled_timeout};
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
@@ -23,6 +25,7 @@ pub struct Registry {
     directory: TempDir,
     process: Child,
     address: String,
+    _reserved_port: TcpSocket,
 }
 
 impl Registry {
@@ -38,7 +41,8 @@ impl Registry {
 
     fn start_with(is_private: bool) -> Result<Self> {
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let port = reserve_port()?;
+        let address = port.local_addr()?.to_string();
         let root = directory.path().display();
         let mut config = format!(
             "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {root}/data}}}}\nhttp: {{addr: '{address}'}}\n"
@@ -56,7 +60,7 @@ impl Registry {
             .stdout(log.try_clone()?)
             .stderr(log);
         let process = serve.spawn().context("cannot start docker-registry")?;
-        let registry = Registry { directory, process, address };
+        let registry = Registry { directory, process, address, _reserved_port: port };
         let end = Instant::now() + scaled_timeout(60);
         while TcpStream::connect(&registry.address).is_err() {
             ensure!(Instant::now() < end, "the registry does not listen: {}", registry.log());
