@@ -17,6 +17,7 @@ mod explain;
 mod filter_budget;
 mod filter_cache;
 mod hold_back;
+mod memory;
 mod offer_cache;
 mod offer_filters;
 mod pass;

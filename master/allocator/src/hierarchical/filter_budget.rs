@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mezzo_types::{Resource, Resources, Value};
+use mezzo_types::Resources;
 
+use super::memory::list_bytes;
 use crate::FILTER_DURATION_MAX;
 
 /// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents each.
@@ -22,12 +23,6 @@ const SHORT_FILTER_DURATION: Duration = Duration::from_secs(5);
 
 /// Memory of one decline filter without its resources, in bytes.
 const FILTER_BYTES: usize = 32;
-
-/// Memory overhead of a list of resources, or of a disk's description, in bytes.
-const OVERHEAD_BYTES: usize = 256;
-
-/// Memory overhead of a label or a set item, in bytes.
-const TEXT_BYTES: usize = 64;
 
 /// The memory that the decline filters of one principal use. A filter subtracts its size when it is dropped.
 #[derive(Default)]
@@ -107,7 +102,7 @@ impl DeclinedResources {
         if let Some(equal) = equal {
             return DeclinedResources(Arc::clone(&equal.0));
         }
-        let bytes = OVERHEAD_BYTES + resources.iter().map(resource_bytes).sum::<usize>();
+        let bytes = list_bytes(&resources);
         usage.add(bytes);
         DeclinedResources(Arc::new(List { resources, bytes, usage: Arc::clone(usage) }))
     }
@@ -131,27 +126,4 @@ impl Drop for DeclinedResources {
     fn drop(&mut self) {
         self.0.usage.subtract(FILTER_BYTES);
     }
-}
-
-/// Estimates the memory of a resource, in bytes. This includes its reservation labels, because a decline filter keeps
-/// the labels in memory even after the resource is unreserved.
-fn resource_bytes(resource: &Resource) -> usize {
-    let value = match &resource.value {
-        Value::Scalar(_) => 0,
-        Value::Ranges(ranges) => ranges.iter().count() * size_of::<(u64, u64)>(),
-        Value::Set(items) => items.len() * TEXT_BYTES,
-    };
-    let mut bytes = size_of::<Resource>() + value;
-    for reservation in resource.reservations.iter() {
-        bytes += size_of_val(reservation) + reservation.role.len();
-        for (key, value) in reservation.labels.iter() {
-            bytes += TEXT_BYTES + key.len() + value.map_or(0, str::len);
-        }
-    }
-    if let Some(disk) = &resource.disk {
-        bytes += OVERHEAD_BYTES;
-        bytes += disk.persistence.as_ref().map_or(0, |persistence| persistence.id.len());
-        bytes += disk.volume.as_ref().map_or(0, |volume| volume.container_path.len());
-    }
-    bytes
 }
