@@ -5,11 +5,17 @@ use std::sync::Arc;
 use mezzo_types::{IdMap, Resources, UNRESERVED_ROLE};
 use smallvec::{SmallVec, smallvec};
 
+use super::memory::list_bytes;
+
 /// Maximum number of roles in the cache.
 ///
 /// The limit also bounds the cost of hash collisions. Frameworks choose the role names, and could choose names that all
 /// have the same hash. Even then, a lookup takes only microseconds.
 const ROLES: usize = 4096;
+
+/// Maximum memory of a cached list, in bytes. The cache keeps a list after its reservations and its role are gone, and
+/// no principal is charged for that. A typical list takes less than 1 KiB.
+const LIST_BYTES_MAX: usize = 16 << 10;
 
 /// The last offered resources of each role, in two forms: without and with `allocation_role` set. The cache usually
 /// saves rebuilding the list to set or clear that field, because identical agents produce identical offers and most
@@ -28,7 +34,7 @@ impl OfferCache {
             return allocated.clone();
         }
         let allocated = bare.allocate(role.clone());
-        if has_uncompared_fields(bare) {
+        if has_uncompared_fields(bare) || list_bytes(bare) > LIST_BYTES_MAX {
             return allocated;
         }
         if self.last.len() >= ROLES {
@@ -83,5 +89,14 @@ mod tests {
         let mixed = offer + one.allocate("ops") + one.clone();
         let parts = [("eng".into(), bare), ("ops".into(), one.clone()), ("*".into(), one)];
         assert_eq!(*offer_cache.by_role(&mixed), parts);
+    }
+
+    #[test]
+    fn large_lists_are_not_cached() {
+        let list = |number: u32| Resources::parse(&format!("r{number}:1"), "*").unwrap();
+        let large: Resources = (0..500).map(list).sum();
+        let mut offer_cache = OfferCache::default();
+        assert_eq!(offer_cache.allocated(&"eng".into(), &large), large.allocate("eng"));
+        assert!(offer_cache.last.is_empty());
     }
 }
