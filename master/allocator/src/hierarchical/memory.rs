@@ -15,7 +15,7 @@ pub(super) fn list_bytes(resources: &Resources) -> usize {
 
 /// Estimates the memory of a resource, in bytes. This includes every text that a framework can choose, because a
 /// copy of the resource keeps these texts in memory even after the resource is unreserved.
-fn resource_bytes(resource: &Resource) -> usize {
+pub(super) fn resource_bytes(resource: &Resource) -> usize {
     let value = match &resource.value {
         Value::Scalar(_) => 0,
         Value::Ranges(ranges) => ranges.iter().count() * size_of::<(u64, u64)>(),

@@ -14,7 +14,7 @@ use super::filter_cache::FilterCache;
 use super::preferences::{Preferences, suffices};
 use super::quotas::{QuotaPriority, open};
 use super::roles::{Client, NodeId, ROOT};
-use super::scan_cache::ScanCache;
+use super::scan_cache::{ScanCache, scan_length};
 use super::trace;
 use super::work_queue::Item;
 use crate::{Allocation, Obstacle};
@@ -109,7 +109,7 @@ impl HierarchicalAllocator {
         let mut total_scans = ScanCache::<Amounts>::new(agent.total(), agent.total());
         let mut compared = FilterCache::default();
         let left = agent.left();
-        let scan = if left.plain { 0 } else { left.resources.iter().count() / RESOURCES_PER_CHECK };
+        let scan = if left.plain { 0 } else { scan_length(&left.resources) / RESOURCES_PER_CHECK };
         let mut ask = |id: NodeId, client| {
             *checks += 1;
             if self.can_stop_search(agent, client) {

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_types::{Resource, Resources, Value, role_and_ancestors};
+use mezzo_types::{Resource, Resources, role_and_ancestors};
 
+use super::memory::resource_bytes;
 use super::quotas::Quotas;
 use super::roles::{Client, NodeId};
 use crate::Capabilities;
@@ -25,16 +26,13 @@ const RESOURCES_MIN: usize = 16;
 /// visits roles with the same cache key (`Class`) one after another.
 const CLASSES_MAX: usize = 256;
 
-/// Number of port ranges that take as long to scan as one resource.
-const RANGES_PER_RESOURCE: usize = 16;
+/// This many bytes of reservation labels or port ranges take as long to copy or compare as a typical resource.
+const BYTES_PER_RESOURCE: usize = 256;
 
-/// Returns the cost of scanning the list: 1 for each resource, plus 1 for every `RANGES_PER_RESOURCE` ranges in it.
+/// Returns the cost of scanning the list: 1 for each typical resource, and more for a resource with many labels or
+/// ranges.
 pub(super) fn scan_length(resources: &Resources) -> usize {
-    let length = |resource: &Resource| match &resource.value {
-        Value::Ranges(ranges) => 1 + ranges.iter().count() / RANGES_PER_RESOURCE,
-        Value::Scalar(_) | Value::Set(_) => 1,
-    };
-    resources.iter().map(length).sum()
+    resources.iter().map(|resource| resource_bytes(resource).div_ceil(BYTES_PER_RESOURCE)).sum()
 }
 
 /// The cache key: the properties of a client (a framework in a role) that decide which of an agent's resources it may

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_types::{
-    AgentId, Conversion, FrameworkId, Now, Reservation, ReservationKind, Reservations, Resource,
-    ResourceName, Resources, Scalar, Value,
+    AgentId, Conversion, FrameworkId, Labels, Now, Reservation, ReservationKind, Reservations,
+    Resource, ResourceName, Resources, Scalar, Value,
 };
 
 use super::HierarchicalAllocator;
@@ -40,6 +40,16 @@ fn scalar(name: ResourceName, amount: u32) -> Resource {
 
 fn reserved(resources: Resources, role: &str) -> Resources {
     resources.map(|resource| resource.reservations = Reservations::fixed(role))
+}
+
+/// Returns one CPU that is reserved for `role` with 10,000 labels, about as many as a role may have on an agent.
+fn with_many_labels(role: &str) -> Resources {
+    room(1, 0).push_reservation(&Reservation {
+        role: role.into(),
+        kind: ReservationKind::Dynamic,
+        principal: None,
+        labels: Labels::new((0..10_000).map(|number| (number.to_string(), None))),
+    })
 }
 
 fn in_roles(roles: &[&str]) -> FrameworkOptions {

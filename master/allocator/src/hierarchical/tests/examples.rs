@@ -605,6 +605,21 @@ fn roles_without_reservations_share_one_scan_of_an_agent() {
     assert_eq!(allocate(&mut a, at(0)), ["A z/web s2 cpus(z):1"]);
 }
 
+#[test]
+fn reservation_labels_count_towards_the_work_of_a_pass() {
+    let mut a = allocator();
+    let roles = Vec::from_iter((0..1000).map(|number| format!("r{number}")));
+    let names = Vec::from_iter(roles.iter().map(String::as_str).chain(["z"]));
+    a.add_framework(at(0), &"A".into(), in_roles(&names));
+    for number in 0..7 {
+        add_agent(&mut a, at(0), &format!("s{number}"), with_many_labels("other"));
+    }
+    add_agent(&mut a, at(0), "last", reserved(room(1, 0), "z"));
+    // Each pass checks five agents. If the roles did not share their scans, each pass would check only one agent.
+    assert_eq!(allocate(&mut a, at(0)), NONE);
+    assert_eq!(allocate(&mut a, at(0)), ["A z last cpus(z):1"]);
+}
+
 /// Performance test: would take minutes if the allocator summed the allocations of all 10,000 frameworks on the agent
 /// whenever one framework releases resources.
 #[test]

@@ -110,3 +110,13 @@ fn omits_frameworks_if_the_agent_has_many_reservations() {
     let explanation = a.explain(&Subject::Agent("s1".into())).expect("known");
     assert!((1..100).contains(&explanation.left_out), "{}", explanation.left_out);
 }
+
+#[test]
+fn omits_frameworks_if_a_reservation_has_many_labels() {
+    let mut a = allocator();
+    let roles = Vec::from_iter((0..1000).map(|number| format!("r{number}")));
+    let names = Vec::from_iter(roles.iter().map(String::as_str));
+    a.add_framework(at(0), &"F".into(), in_roles(&names));
+    add_agent(&mut a, at(0), "s1", with_many_labels("other"));
+    assert_ne!(a.explain(&Subject::Agent("s1".into())).expect("known").left_out, 0);
+}
