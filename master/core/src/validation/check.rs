@@ -2,7 +2,12 @@
 //! durations and environments.
 
 use mezzo_proto::v1;
+use prost::Message;
 use v1::environment::variable::Type as VariableType;
+
+/// Maximum size of a check's command. The agent's event loop and the launcher, which serve all tasks, copy every
+/// argument for each probe, up to ten times per second.
+const COMMAND_BYTES_MAX: usize = 64 << 10;
 
 /// Validates a task's `health_check` and `check`. The error begins with the field name.
 pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
@@ -125,6 +130,13 @@ fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
 }
 
 fn command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
+    let bytes = command.encoded_len();
+    if bytes > COMMAND_BYTES_MAX {
+        return Err(format!(
+            "{field} has {bytes} bytes: it may have at most {COMMAND_BYTES_MAX}; put a long script \
+             into a file in the sandbox"
+        ));
+    }
     if command.value.as_deref().is_none_or(str::is_empty) {
         let expected = match command.shell() {
             true => "the shell command to run",
@@ -289,6 +301,20 @@ mod tests {
             ),
         ] {
             assert!(said.contains(name), "{said}");
+        }
+    }
+
+    #[test]
+    fn rejects_oversized_check_commands() {
+        let health = refused(health_check::Type::Command, |c| {
+            c.command.as_mut().expect("command").arguments = vec![String::new(); 100_000];
+        });
+        let general = refused_check(check_info::Type::Command, |c| {
+            let command = &mut c.command.as_mut().expect("command").command;
+            command.uris = vec![Default::default(); 100_000];
+        });
+        for said in [health, general] {
+            assert!(said.contains("it may have at most 65536"), "{said}");
         }
     }
 
