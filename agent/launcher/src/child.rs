@@ -18,7 +18,7 @@ use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
 
-use crate::enter::{EnterPlan, merge_environments};
+use crate::enter::{BaseEnvironment, EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::ExecPlan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
@@ -213,15 +213,19 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
         // killer.
         set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
-        let merged;
-        let environment = if plan.inherits_environment {
-            let inherited = std::fs::read(process.join("environ")).map_err(failed)?;
-            merged = merge_environments(&inherited, &plan.environment);
-            &merged
-        } else {
-            &plan.environment
+        // Merge the variables only now, within the task's limits. A task can have more than 100,000 variables, and the
+        // launcher's only thread must not spend its time on them for each check.
+        let inherited;
+        let base: &[u8] = match &plan.base_environment {
+            BaseEnvironment::Empty => &[],
+            BaseEnvironment::Stored(variables) => variables,
+            BaseEnvironment::Inherited => {
+                inherited = std::fs::read(process.join("environ")).map_err(failed)?;
+                &inherited
+            }
         };
-        fork_beside(plan.pidfd.as_fd(), || run_in_namespaces(plan, environment, child_context))
+        let environment = merge_environments(base, &plan.environment);
+        fork_beside(plan.pidfd.as_fd(), || run_in_namespaces(plan, &environment, child_context))
             .map_err(failed)
     };
     match entered() {

@@ -82,6 +82,13 @@ impl CommandContext {
     /// Copies the container's user, restrictions and environment into a request to run a command in that container. The
     /// request's own environment variables take precedence.
     pub(crate) fn apply(&self, call: &mut EnterCall) {
+        self.apply_without_environment(call);
+        let variables = self.environment.split(|&byte| byte == 0).filter(|text| !text.is_empty());
+        call.environment.splice(0..0, variables.map(<[u8]>::to_vec));
+    }
+
+    /// Copies the container's user and restrictions into a request to run a command in that container.
+    pub(crate) fn apply_without_environment(&self, call: &mut EnterCall) {
         call.uid = self.uid;
         call.gid = self.gid;
         call.groups.clone_from(&self.groups);
@@ -92,8 +99,6 @@ impl CommandContext {
         call.rlimits.clone_from(&self.rlimits);
         call.ambient_capabilities = self.ambient_capabilities;
         call.system_calls = self.system_calls.to_vec();
-        let variables = self.environment.split(|&byte| byte == 0).filter(|text| !text.is_empty());
-        call.environment.splice(0..0, variables.map(<[u8]>::to_vec));
     }
 }
 

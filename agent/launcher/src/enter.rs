@@ -124,14 +124,33 @@ impl EnterSpec<'_> {
     }
 }
 
+/// The variables that a command gets in addition to the variables of its request.
+#[derive(Debug)]
+pub(crate) enum BaseEnvironment {
+    Empty,
+    /// The variables that the container was launched with, each followed by a zero byte.
+    Stored(Vec<u8>),
+    /// The variables of the process whose namespaces the command enters.
+    Inherited,
+}
+
+impl BaseEnvironment {
+    pub fn of(context: &CommandContext) -> BaseEnvironment {
+        match context.environment.is_empty() {
+            true => BaseEnvironment::Inherited,
+            false => BaseEnvironment::Stored(context.environment.clone()),
+        }
+    }
+}
+
 /// A validated [`EnterSpec`] request.
 #[derive(Debug)]
 pub(crate) struct EnterPlan {
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
+    /// The variables of the request. A name may occur twice.
     pub environment: Vec<CString>,
-    /// The command also gets the variables of the process whose namespaces it enters.
-    pub inherits_environment: bool,
+    pub base_environment: BaseEnvironment,
     pub uid: u32,
     pub gid: u32,
     pub groups: Vec<u32>,
@@ -192,8 +211,8 @@ impl EnterPlan {
         arguments.extend(texts("an argument", call.arguments)?);
         Ok(EnterPlan {
             arguments,
-            environment: texts("the environment", last_of_each_name(call.environment))?,
-            inherits_environment: false,
+            environment: texts("the environment", call.environment)?,
+            base_environment: BaseEnvironment::Empty,
             uid: call.uid,
             gid: call.gid,
             groups: call.groups,
@@ -234,7 +253,7 @@ impl EnterPlan {
     }
 }
 
-/// Merges `inherited`, the content of a file `/proc/PID/environ`, with the variables in `own`, which take precedence.
+/// Merges `inherited`, in the format of `/proc/PID/environ`, with the variables in `own`, which take precedence.
 pub(crate) fn merge_environments(inherited: &[u8], own: &[CString]) -> Vec<CString> {
     let inherited = inherited.split(|&byte| byte == 0).filter(|entry| !entry.is_empty());
     let all = inherited.chain(own.iter().map(CString::as_bytes)).map(<[u8]>::to_vec).collect();
@@ -270,6 +289,19 @@ mod tests {
         change(&mut call);
         let error = EnterPlan::new(call, descriptors(5)).expect_err("must be refused");
         assert!(error.contains(fragment), "{error}");
+    }
+
+    #[test]
+    fn plan_leaves_merging_of_variables_to_forked_child() {
+        let call = EnterCall {
+            arguments: vec![b"sh".to_vec()],
+            environment: vec![b"A=1".to_vec(), b"A=2".to_vec()],
+            directory: b"/".to_vec(),
+            ..EnterCall::default()
+        };
+        let plan = EnterPlan::new(call, descriptors(3)).expect("the call should be valid");
+        assert_eq!(plan.environment, [c"A=1".to_owned(), c"A=2".to_owned()]);
+        assert_eq!(merge_environments(b"", &plan.environment), [c"A=2".to_owned()]);
     }
 
     #[test]

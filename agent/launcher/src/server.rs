@@ -30,7 +30,7 @@ use crate::connection::{Connection, ConnectionLost};
 use crate::container::{Container, ContainerState};
 use crate::context::CommandContext;
 use crate::devices::Devices;
-use crate::enter::EnterPlan;
+use crate::enter::{BaseEnvironment, EnterPlan};
 use crate::failure::{Report, parse_report};
 use crate::features::{Features, UNKNOWN_REQUEST};
 use crate::launch::ExecPlan;
@@ -387,18 +387,18 @@ impl Server {
     /// to the table of containers, so `reap` ignores their exits. The client learns how the command went from a socket
     /// that it passed with the request.
     fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> CallReply {
-        let mut inherits_environment = false;
+        let mut base_environment = BaseEnvironment::Empty;
         if !call.container.is_empty() {
             match self.table.context(&call.container) {
                 Ok(context) => {
-                    context.apply(&mut call);
-                    inherits_environment = context.environment.is_empty();
+                    context.apply_without_environment(&mut call);
+                    base_environment = BaseEnvironment::of(context);
                 }
                 Err(refusal) => return refusal.into(),
             }
         }
         let plan = match EnterPlan::new(call, descriptors) {
-            Ok(plan) => EnterPlan { inherits_environment, ..plan },
+            Ok(plan) => EnterPlan { base_environment, ..plan },
             Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
         };
         let mut keep = plan.descriptors();
