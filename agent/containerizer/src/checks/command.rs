@@ -43,7 +43,9 @@ pub(super) async fn run_probe(
 ) -> CheckOutcome {
     let entered = {
         let shared = Arc::clone(&checks);
-        let Ok(_turn) = shared.starts.acquire().await else {
+        let of_framework =
+            shared.framework_starts.acquire(&target.framework, &target.principal).await;
+        let (Ok(_of_framework), Ok(_turn)) = (of_framework, shared.starts.acquire().await) else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         task::spawn_blocking(move || enter(&checks, &target, &command, launcher)).await

@@ -47,6 +47,9 @@ use crate::framework_permits::FrameworkPermits;
 const COMMANDS_AT_ONCE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
+/// Maximum number of commands that one framework may be starting concurrently. Without this limit, the checks of other
+/// frameworks would queue behind hundreds of starts.
+const STARTS_PER_FRAMEWORK: usize = 2;
 /// Maximum number of TCP and HTTP checks that one framework may run at the same time. Each check uses one file
 /// descriptor of the agent.
 const CONNECTIONS_AT_ONCE: usize = 1024;
@@ -59,6 +62,7 @@ pub(crate) struct Checks {
     /// only one check of each kind at a time.
     commands: FrameworkPermits,
     starts: Semaphore,
+    framework_starts: FrameworkPermits,
     connections: FrameworkPermits,
     /// `/dev/null`, open for reading and writing.
     null: OwnedFd,
@@ -87,6 +91,7 @@ impl Checks {
         Ok(Checks {
             commands: FrameworkPermits::new(COMMANDS_AT_ONCE),
             starts: Semaphore::new(STARTS_AT_ONCE),
+            framework_starts: FrameworkPermits::new(STARTS_PER_FRAMEWORK),
             connections: FrameworkPermits::new(CONNECTIONS_AT_ONCE),
             null: null.into(),
         })

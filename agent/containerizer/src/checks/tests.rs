@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use mezzo_agent_container::{CheckOutcome, Probe};
@@ -15,7 +16,7 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{Checks, Target, excuse_failure};
+use super::{Checks, STARTS_AT_ONCE, Target, excuse_failure};
 
 /// A self-signed certificate that matches no host.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
@@ -261,6 +262,23 @@ async fn check_of_ended_task_is_unavailable() {
     let checks = Arc::new(Checks::new().expect("null"));
     let outcome = checks.run_probe(target, http(1, "/"), None, || None).await;
     assert_eq!(outcome, CheckOutcome::Unavailable("the task has ended".to_owned()));
+}
+
+#[tokio::test]
+async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
+    let task = Task::here();
+    let checks = Arc::new(Checks::new().expect("null"));
+    let probe = |framework: &str| {
+        let target = Target { framework: framework.into(), ..task.target() };
+        Box::pin(checks.run_probe(target, Probe::Command(Default::default()), None, || None))
+    };
+    // A probe that is no longer polled keeps its permits, like a slow start.
+    let mut slow = Vec::from_iter((0..4 * STARTS_AT_ONCE).map(|_| probe("slow")));
+    for waiting in &mut slow {
+        let _ = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    }
+    let outcome = tokio::time::timeout(Duration::from_secs(10), probe("other")).await;
+    assert!(matches!(outcome, Ok(CheckOutcome::Failed(_))), "{outcome:?}");
 }
 
 #[tokio::test]
