@@ -10,6 +10,7 @@ mod files;
 mod images;
 mod images_grpc;
 mod logging;
+mod metrics;
 mod mime;
 mod open_files;
 mod operator;

@@ -15,10 +15,11 @@ use mezzo_proto::v1::agent::response::{
     GetResourceProviders, GetState, GetVersion, ListFiles, ReadFile,
 };
 use mezzo_proto::v1::agent::{Call, Response as OperatorResponse};
-use mezzo_telemetry::Verbosity;
+use mezzo_telemetry::{Metrics, Verbosity};
 use prost::Message;
 
 use super::encoding::{Encoding, HttpError};
+use super::metrics::scrape;
 use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, images, statistics};
 use crate::view::Viewer;
 
@@ -127,7 +128,8 @@ async fn invoke_other(
         Type::GetMetrics => {
             caller.check(Action::GetEndpoints, Some("/metrics/snapshot"))?;
             let metric = |(name, value)| v1::Metric { name, value: Some(value) };
-            let metrics = context.metrics.snapshot().into_iter().map(metric).collect();
+            let snapshot = scrape(context, Metrics::snapshot).await?;
+            let metrics = snapshot.into_iter().map(metric).collect();
             response.get_metrics = Some(GetMetrics { metrics });
         }
         Type::GetContainers => {

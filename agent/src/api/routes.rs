@@ -9,10 +9,12 @@ use mezzo_authorization::Action;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
+use mezzo_telemetry::Metrics;
 
 use super::browse::answer_text;
 use super::encoding::HttpError;
 use super::executor_service::ExecutorService;
+use super::metrics::scrape;
 use super::statistics::run_blocking;
 use super::{
     Context, MAX_MESSAGE_BYTES, browse, executor_grpc, executor_http, images_grpc, logging,
@@ -107,7 +109,10 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             Ok(()) => json(flags(&context)),
             Err(denied) => HttpError::from(denied).into_response(),
         },
-        "/metrics/snapshot" => json(context.metrics.render_snapshot()),
+        "/metrics/snapshot" => match scrape(&context, Metrics::render_snapshot).await {
+            Ok(text) => json(text),
+            Err(refusal) => refusal.into_response(),
+        },
         _ if under(path, "/api/v1/executor") => match request.method() {
             &Method::POST => executor_http::handle(context, request).await,
             other => not_allowed(other),
