@@ -81,6 +81,17 @@ pub(super) async fn invoke<T: Send + 'static>(
                 get_frameworks: Some(view.frameworks()),
             });
         },
+        Type::GetContainers => {
+            let _charge = context.charge(&call)?;
+            let respond = move |containers| {
+                write(OperatorResponse {
+                    r#type: response_type(kind),
+                    get_containers: Some(containers),
+                    ..Default::default()
+                })
+            };
+            return statistics::containers(context, caller, respond).await;
+        }
         _ => {
             let _charge = context.charge(&call)?;
             return invoke_other(context, caller, &call).await.map(write);
@@ -102,8 +113,8 @@ fn response_type(kind: Type) -> Option<i32> {
     response::Type::from_str_name(kind.as_str_name()).map(|kind| kind as i32)
 }
 
-/// Carries out a call other than the calls that list tasks, executors, frameworks or operations, which [`invoke`]
-/// handles itself.
+/// Carries out a call other than the calls that list tasks, executors, frameworks, operations or containers, which
+/// [`invoke`] handles itself.
 async fn invoke_other(
     context: &Context,
     caller: &Caller,
@@ -131,9 +142,6 @@ async fn invoke_other(
             let snapshot = scrape(context, Metrics::snapshot).await?;
             let metrics = snapshot.into_iter().map(metric).collect();
             response.get_metrics = Some(GetMetrics { metrics });
-        }
-        Type::GetContainers => {
-            response.get_containers = Some(statistics::containers(context, caller).await?);
         }
         Type::ListFiles => {
             let asked = call.list_files.as_ref().ok_or_else(|| expected("list_files"))?;
@@ -275,6 +283,7 @@ mod tests {
             Type::GetExecutors,
             Type::GetFrameworks,
             Type::GetOperations,
+            Type::GetContainers,
         ] {
             let call = Call { r#type: Some(kind as i32), ..Call::default() };
             let write = |response: OperatorResponse| (response.r#type(), thread::current().id());

@@ -16,6 +16,7 @@ use super::Context;
 use super::browse::answer_text;
 use super::encoding::HttpError;
 use crate::meter::{MeterTarget, Reading, Readings};
+use crate::view::View;
 
 /// Limits concurrent requests that list or measure all tasks, or look up their sandboxes.
 static OVERVIEWS: HeavyWork = HeavyWork::new();
@@ -30,15 +31,19 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     })
 }
 
-/// Measures all containers that the caller may view.
-async fn read(context: &Context, caller: &Caller) -> Result<Readings, HttpError> {
-    let meter = context.meter.clone();
-    let readings = run_blocking(move || meter.all().0).await?;
-    Ok(seen(context, caller, readings))
+/// Measures all containers that the caller may view, and passes the readings to `write`. Both steps run on a blocking
+/// thread, because the names of the tasks can have hundreds of megabytes in JSON.
+async fn read<T: Send + 'static>(
+    context: &Context,
+    caller: &Caller,
+    write: impl FnOnce(Readings) -> T + Send + 'static,
+) -> Result<T, HttpError> {
+    let (meter, view, caller) = (context.meter.clone(), context.view.clone(), caller.clone());
+    run_blocking(move || write(seen(&view, &caller, meter.all().0))).await
 }
 
-fn seen(context: &Context, caller: &Caller, mut readings: Readings) -> Readings {
-    let viewer = context.view.seen_by(caller);
+fn seen(view: &View, caller: &Caller, mut readings: Readings) -> Readings {
+    let viewer = view.seen_by(caller);
     readings.tasks.retain(|reading| viewer.sees_container(&reading.of));
     readings
 }
@@ -48,11 +53,12 @@ fn executor(reading: &Reading) -> v1::ExecutorId {
     v1::ExecutorId { value: reading.of.task.to_string() }
 }
 
-/// Answers the operator call GET_CONTAINERS.
-pub(super) async fn containers(
+/// Answers the operator call GET_CONTAINERS. Passes the response to `write` on a blocking thread.
+pub(super) async fn containers<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
-) -> Result<GetContainers, HttpError> {
+    write: impl FnOnce(GetContainers) -> T + Send + 'static,
+) -> Result<T, HttpError> {
     let container = |reading: Reading| get_containers::Container {
         framework_id: Some((&reading.of.framework).into()),
         executor_id: Some(executor(&reading)),
@@ -61,8 +67,10 @@ pub(super) async fn containers(
         container_status: reading.of.status,
         resource_statistics: Some(reading.statistics),
     };
-    let readings = read(context, caller).await?;
-    Ok(GetContainers { containers: readings.tasks.into_iter().map(container).collect() })
+    let respond = move |readings: Readings| {
+        write(GetContainers { containers: readings.tasks.into_iter().map(container).collect() })
+    };
+    read(context, caller, respond).await
 }
 
 /// Handles the gRPC call `Statistics`.
@@ -83,9 +91,9 @@ pub(super) async fn of_tasks(
     let (readings, mut denials) = match only.clone() {
         Some(key) => {
             let (readings, denials) = run_blocking(move || meter.measure_task(&key)).await?;
-            (seen(context, caller, readings), denials)
+            (seen(&context.view, caller, readings), denials)
         }
-        None => (read(context, caller).await?, Vec::new()),
+        None => (read(context, caller, |readings| readings).await?, Vec::new()),
     };
     if let (Some((framework, task)), []) = (only, readings.tasks.as_slice()) {
         return Err(HttpError {
@@ -156,24 +164,19 @@ pub(super) async fn containers_json(
         Err(refusal) => return refusal.into_response(),
     };
     let meter = context.meter.clone();
-    let read = match wanted == Filter::default() {
-        true => read(context, caller).await,
+    let write = |readings: Readings| list(&readings, entry_with_status);
+    let text = match wanted == Filter::default() {
+        true => read(context, caller, write).await,
         false => {
             let (view, caller) = (context.view.clone(), caller.clone());
             let some = move || {
                 let viewer = view.seen_by(&caller);
-                meter.measure_matching(|of| wanted.accepts(of) && viewer.sees_container(of))
+                write(meter.measure_matching(|of| wanted.accepts(of) && viewer.sees_container(of)))
             };
             run_blocking(some).await
         }
     };
-    list(query, read, |reading| {
-        let mut entry = entry(reading);
-        entry["container_id"] = reading.of.container.as_str().into();
-        let status = reading.of.status.as_ref();
-        entry["status"] = status.map_or_else(|| json!({}), |s| value(&json::to_vec(s)));
-        entry
-    })
+    answer(query, text)
 }
 
 /// Answers `/monitor/statistics`.
@@ -182,17 +185,23 @@ pub(super) async fn statistics_json(
     caller: &Caller,
     query: Option<&str>,
 ) -> Response {
-    list(query, read(context, caller).await, entry)
+    answer(query, read(context, caller, |readings| list(&readings, entry)).await)
 }
 
-fn list(
-    query: Option<&str>,
-    read: Result<Readings, HttpError>,
-    entry: impl Fn(&Reading) -> Value,
-) -> Response {
-    let list = read.map(|readings| Value::from_iter(readings.tasks.iter().map(entry)));
-    let answered = list.and_then(|list| answer_text(query, list.to_string()));
-    answered.unwrap_or_else(IntoResponse::into_response)
+fn answer(query: Option<&str>, text: Result<String, HttpError>) -> Response {
+    text.and_then(|text| answer_text(query, text)).unwrap_or_else(IntoResponse::into_response)
+}
+
+fn list(readings: &Readings, entry: fn(&Reading) -> Value) -> String {
+    Value::from_iter(readings.tasks.iter().map(entry)).to_string()
+}
+
+fn entry_with_status(reading: &Reading) -> Value {
+    let mut entry = entry(reading);
+    entry["container_id"] = reading.of.container.as_str().into();
+    let status = reading.of.status.as_ref();
+    entry["status"] = status.map_or_else(|| json!({}), |s| value(&json::to_vec(s)));
+    entry
 }
 
 fn entry(reading: &Reading) -> Value {
