@@ -18,6 +18,7 @@ impl State {
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
         let Some(entry) = self.framework_mut(&id) else {
+            self.forget_completed_framework(&id);
             self.roles.subscribed(&facts.info, Direction::Add);
             let entry = FrameworkEntry::new((*facts).clone());
             let at = self.frameworks.push(Arc::new(entry));
@@ -32,6 +33,14 @@ impl State {
         self.roles.subscribed(&before.info, Direction::Subtract);
         self.roles.subscribed(&facts.info, Direction::Add);
         self.publish(EventData::FrameworkUpdated(facts));
+    }
+
+    /// Removes a framework from the history. A completed framework can return if the master forgot it without banning
+    /// its id, as it does with unclaimed frameworks.
+    fn forget_completed_framework(&mut self, id: &FrameworkId) {
+        let at = self.completed.iter().position(|entry| entry.id() == id.as_str());
+        let forgotten = at.and_then(|at| self.completed.remove(at));
+        self.history_bytes -= forgotten.map_or(0, |entry| entry.completed_bytes);
     }
 
     pub(super) fn complete_framework(&mut self, id: &FrameworkId, unix_ns: i64) {

@@ -99,10 +99,11 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
     match act {
         Act::Framework(at) => {
             let id = FRAMEWORKS[*at];
-            // The id of a completed framework is never reused.
-            if model.completed_frameworks.iter().all(|gone| gone != id) {
-                model.frameworks.insert(id.to_owned());
-                view.apply(framework(id));
+            view.apply(framework(id));
+            // A completed framework that returns leaves the history.
+            if model.frameworks.insert(id.to_owned()) {
+                model.completed_frameworks.retain(|gone| gone != id);
+                model.completed.remove(id);
             }
         }
         Act::FrameworkGone(at) => {
