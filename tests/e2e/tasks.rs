@@ -219,8 +219,8 @@ async fn cpu_limit_throttles_task() {
     );
 }
 
-/// Tests an attack: a task with a grace period of 2^63 ns tries to outlive its framework while its resources are
-/// offered again.
+/// Tests an attack: a task with a grace period of 2^63 ns tries to outlive its framework unseen, while its resources
+/// are offered again.
 #[tokio::test]
 async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();
@@ -247,7 +247,13 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
     let mut next = Probe::connect(&cluster).await;
     next.launch(task("next").shell(format!("flock --shared --nonblock {} true", lock.display())));
     attacker.calls.teardown().await.expect("TEARDOWN should succeed");
+    let ps = || {
+        let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
     let has_ended = || {
+        let shown = ps();
         let listed =
             cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
         let is_alive = is_alive();
@@ -255,9 +261,14 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
             !is_alive || listed.contains("stubborn"),
             "/containers should still list the task: {listed}"
         );
+        assert!(
+            !is_alive || shown.contains("stubborn"),
+            "`mezzo ps` should still list the task: {shown}"
+        );
         !is_alive
     };
     next.until_seen("the task to end", has_ended).await;
+    next.until_seen("`mezzo ps` to drop the task", || !ps().contains("stubborn")).await;
     let status = next.ending("next").await;
     assert_eq!(
         status.state(),

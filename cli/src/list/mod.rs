@@ -4,9 +4,10 @@ mod agent_row;
 mod framework_row;
 mod task_row;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{is_terminal, v1};
 
 use crate::arguments::Global;
@@ -65,11 +66,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         })
         .collect();
     let now = now_seconds();
-    let mut rows: Vec<TaskRow> = tasks
-        .tasks
-        .iter()
-        .chain(&tasks.unreachable_tasks)
-        .chain(&tasks.completed_tasks)
+    let mut rows: Vec<TaskRow> = all_tasks(&tasks)
         .filter(|task| arguments.all || !is_terminal(task.state()))
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
         .map(|task| TaskRow::new(task, hostnames.get(task.agent_id.value.as_str()).copied(), now))
@@ -88,6 +85,19 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     }));
     rows.sort_by(|a, b| a.order().cmp(&b.order()));
     output::print(global.output, &rows)
+}
+
+/// Iterates over all tasks. While a task of a removed framework shuts down, the master lists it both as an orphan task
+/// and as killed; only the orphan task is returned.
+fn all_tasks(tasks: &GetTasks) -> impl Iterator<Item = &v1::Task> {
+    fn key(task: &v1::Task) -> (&str, &str) {
+        (&task.framework_id.value, &task.task_id.value)
+    }
+    #[expect(deprecated, reason = "Mezzo lists the tasks of removed frameworks in this field")]
+    let orphans = &tasks.orphan_tasks;
+    let orphan_keys: HashSet<_> = orphans.iter().map(key).collect();
+    let rest = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
+    rest.filter(move |task| !orphan_keys.contains(&key(task))).chain(orphans)
 }
 
 pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
@@ -143,4 +153,28 @@ fn now_seconds() -> f64 {
 /// Formats an amount with up to three decimals and no trailing zeros.
 fn amount(value: f64) -> String {
     format!("{}", (value * 1000.0).round() / 1000.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_sdk::v1::TaskState::{TaskKilled, TaskKilling};
+
+    use super::*;
+
+    #[test]
+    fn orphan_task_replaces_its_completed_entry() {
+        let task = |id: &str, state: v1::TaskState| v1::Task {
+            task_id: v1::TaskId { value: id.to_owned() },
+            state: state as i32,
+            ..v1::Task::default()
+        };
+        #[expect(deprecated, reason = "Mezzo lists the tasks of removed frameworks in this field")]
+        let tasks = GetTasks {
+            completed_tasks: vec![task("ended", TaskKilled), task("alive", TaskKilled)],
+            orphan_tasks: vec![task("alive", TaskKilling)],
+            ..GetTasks::default()
+        };
+        let listed = all_tasks(&tasks).map(|task| (task.task_id.value.as_str(), task.state()));
+        assert_eq!(Vec::from_iter(listed), [("ended", TaskKilled), ("alive", TaskKilling)]);
+    }
 }

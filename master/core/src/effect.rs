@@ -195,6 +195,11 @@ pub enum ViewChange {
     TaskDelta(TaskDelta),
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
+    /// A task keeps running, and keeps its resources, while its agent shuts down its removed framework. If the view
+    /// already has the task, the name and the user come from that entry.
+    OrphanTask(v1::Task),
+    /// The master no longer waits for the tasks of a removed framework on this agent.
+    OrphanTasksRemoved { framework: FrameworkId, agent: AgentId },
     /// An offer was made.
     Offer(NewOffer),
     /// An offer was removed.

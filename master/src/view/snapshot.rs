@@ -27,6 +27,7 @@ const PIECE_BYTES: usize = 1 << 20;
 pub(crate) struct Snapshot {
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
     pub(super) completed: Vec<Arc<FrameworkEntry>>,
+    pub(super) orphan_tasks: Pages<TaskEntry>,
     pub(super) agents: Agents,
     pub(super) operations: Pages<Arc<v1::Operation>>,
     pub(super) weights: Arc<BTreeMap<String, f64>>,
@@ -85,6 +86,7 @@ impl Snapshot {
         Snapshot {
             frameworks: state.frameworks.clone(),
             completed: state.completed.iter().cloned().collect(),
+            orphan_tasks: state.orphans.tasks.clone(),
             agents: state.agents.clone(),
             operations: state.operations.clone(),
             weights: Arc::clone(&state.weights),
@@ -177,6 +179,7 @@ impl Snapshot {
                     parts.fields(5, &framework.unreachable);
                     parts.fields(3, &framework.completed);
                 }
+                parts.fields(4, &self.orphan_tasks);
             }
             Read::Agents => {
                 let Agents { registered, recovered, unreachable, gone } = &self.agents;
@@ -218,6 +221,10 @@ impl Snapshot {
                 parts.list("tasks", Form::Json, self.shelves(|of| &of.tasks));
                 parts.list("unreachable_tasks", Form::Json, self.shelves(|of| &of.unreachable));
                 parts.list("completed_tasks", Form::Json, self.shelves(|of| &of.completed));
+                // Mesos 1.11 never sends this list, so omit it if it is empty.
+                if self.orphan_tasks.len() > 0 {
+                    parts.list("orphan_tasks", Form::Json, [&self.orphan_tasks]);
+                }
             }
             Read::Agents => {
                 // The JSON has no lists of unreachable and gone agents. They are Mezzo's extensions of the Mesos API,
@@ -253,6 +260,7 @@ impl Snapshot {
         }
         self.frameworks.forget(form);
         self.operations.forget(form);
+        self.orphan_tasks.forget(form);
         for framework in self.all_frameworks() {
             for tasks in [&framework.tasks, &framework.unreachable, &framework.completed] {
                 tasks.forget(form);

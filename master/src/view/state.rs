@@ -6,6 +6,7 @@ mod executors_and_operations;
 mod frameworks;
 mod history;
 mod offers;
+mod orphans;
 mod tasks;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -17,6 +18,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
 
+use self::orphans::Orphans;
 use super::agent::{AgentEntry, AgentFacts, Load};
 use super::event::{EventCell, EventData};
 use super::framework::{FrameworkEntry, FrameworkFacts};
@@ -64,6 +66,7 @@ pub(super) struct State {
     pub(super) completed: VecDeque<Arc<FrameworkEntry>>,
     /// Total size of the completed tasks of all frameworks, in bytes.
     history_bytes: usize,
+    pub(super) orphans: Orphans,
     pub(super) agents: Agents,
     agent_index: HashMap<AgentId, (AgentList, usize)>,
     /// Allocations, offers and task counts that refer to agents which are not in the view yet, or not any more.
@@ -194,6 +197,10 @@ impl State {
             ViewChange::Task(task) => self.put_task(task),
             ViewChange::TaskDelta(news) => self.apply_delta(&news),
             ViewChange::TaskCompleted(framework, task) => self.complete_task(&framework, &task),
+            ViewChange::OrphanTask(task) => self.put_orphan_task(task),
+            ViewChange::OrphanTasksRemoved { framework, agent } => {
+                self.remove_orphan_tasks(framework, agent);
+            }
             ViewChange::Offer(offer) => self.put_offer(offer),
             ViewChange::OfferRemoved(id) => self.remove_offer(&id),
             ViewChange::InverseOffer(offer) => self.put_inverse_offer(offer),

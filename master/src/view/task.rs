@@ -17,6 +17,7 @@ use mezzo_legacy_json as legacy;
 
 // Field numbers of `v1::Task` and `v1::TaskStatus`.
 const TASK_ID: u64 = 2;
+const FRAMEWORK_ID: u64 = 3;
 const AGENT_ID: u64 = 5;
 const STATE: u64 = 6;
 const STATUSES: u64 = 8;
@@ -164,6 +165,10 @@ impl TaskEntry {
 
     pub(super) fn task_id(&self) -> &str {
         scan::id(&self.bytes, TASK_ID).unwrap_or_default()
+    }
+
+    pub(super) fn framework_id(&self) -> &str {
+        scan::id(&self.bytes, FRAMEWORK_ID).unwrap_or_default()
     }
 
     pub(super) fn agent_id(&self) -> &str {

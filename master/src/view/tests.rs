@@ -4,6 +4,7 @@ mod events;
 mod json;
 mod load;
 mod model;
+mod orphans;
 mod sizes;
 mod visibility;
 

@@ -146,6 +146,12 @@ impl Snapshot {
             agents.iter().map(|agent| Arc::new(viewer.agent(agent, Some(&ids)))).collect()
         };
         let operations = self.operations.iter().filter(|one| viewer.sees_operation(one));
+        // The ACLs need the framework's user, so an orphan task is hidden if the history lacks its framework.
+        let completed: BTreeMap<_, _> =
+            self.completed.iter().map(|entry| (entry.id(), &entry.facts.info)).collect();
+        let orphan_tasks = self.orphan_tasks.iter().filter(|task| {
+            completed.get(task.framework_id()).is_some_and(|of| viewer.sees_task(task.user(), of))
+        });
         Snapshot {
             agents: Agents {
                 registered: agents(&self.agents.registered),
@@ -154,6 +160,7 @@ impl Snapshot {
                 gone: agents(&self.agents.gone),
             },
             completed: self.completed.iter().filter_map(|one| viewer.framework(one)).collect(),
+            orphan_tasks: orphan_tasks.cloned().collect(),
             operations: operations.cloned().collect(),
             weights: Arc::clone(&self.weights),
             quotas: Arc::clone(&self.quotas),

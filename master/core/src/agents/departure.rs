@@ -123,6 +123,7 @@ impl Master {
         self.unlink(now, id);
         self.cancel_removal(id);
         self.drop_executors_of_agent(id);
+        self.forget_ending(id);
         let agent = self.agents.remove(id)?;
         if let Some(due) = agent.reregister_due_ns {
             self.timers.cancel(due, Timer::Reregister(id.clone()));

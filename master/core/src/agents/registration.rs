@@ -162,7 +162,7 @@ impl Master {
             false => Reconciliation::default(),
         };
         self.settle_executors(&id, &register.executors, &back.reportable);
-        self.settle_ending(&id, &register);
+        self.settle_ending(now, &id, &register);
         let operations = self.settle_operations(&id, &register.operations, back.last);
         let admitted = admitted.max(settlement.position).max(operations);
         if let Some(agent) = self.agents.get_mut(&id) {
@@ -199,6 +199,7 @@ impl Master {
     /// of the old record are kept.
     fn bind(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
         self.cancel_removal(&agent.id);
+        self.forget_ending(&agent.id);
         match self.agents.remove(&agent.id) {
             Some(before) => {
                 if let Some(due) = before.reregister_due_ns {

@@ -105,11 +105,11 @@ impl Master {
         if let Some(link) = link {
             self.output.close_link(link, Position(0));
         }
+        self.forget_ending(id);
         let Some(agent) = self.agents.mark_unreachable(now, id) else { return };
         if let Some(due) = agent.reregister_due_ns.take() {
             self.timers.cancel(due, Timer::Reregister(id.clone()));
         }
-        agent.ending.clear();
         let tasks: Vec<(FrameworkId, TaskId)> = agent.tasks().iter().cloned().collect();
         self.statistics.unreachable_completed += 1;
         self.statistics.removals += 1;

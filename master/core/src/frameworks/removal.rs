@@ -38,7 +38,7 @@ impl Master {
         let mut agents = BTreeSet::new();
         for mut task in framework.take_tasks() {
             if task.holds_resources {
-                self.release_when_ended(now, id, &task.agent, &task.resources);
+                self.orphan_task(now, &task);
             }
             let ended = mezzo_types::is_terminal(task.state);
             let last = if ended { task.state } else { TaskState::TaskKilled };

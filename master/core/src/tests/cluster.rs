@@ -21,7 +21,7 @@ use mezzo_types::{Now, Position, Resources};
 
 use crate::{
     Answer, Config, Decision, Effect, Input, LinkId, Master, Refusal, Registry, RequestId, Standby,
-    StreamId,
+    StreamId, ViewChange,
 };
 
 pub(crate) struct Cluster {
@@ -37,6 +37,8 @@ pub(crate) struct Cluster {
     pub(crate) to_agents: BTreeMap<LinkId, Vec<(ToAgent, Position)>>,
     pub(crate) closed_links: Vec<LinkId>,
     pub(crate) replies: BTreeMap<RequestId, Result<Answer, Refusal>>,
+    /// The tasks of removed frameworks that the view lists.
+    pub(crate) orphan_tasks: Vec<v1::Task>,
     /// Audit records.
     pub(crate) decisions: Vec<Decision>,
     /// The reason for halting, if the master halted.
@@ -145,6 +147,7 @@ impl Cluster {
             to_agents: BTreeMap::new(),
             closed_links: Vec::new(),
             replies: BTreeMap::new(),
+            orphan_tasks: Vec::new(),
             decisions: Vec::new(),
             halted: None,
             standby,
@@ -213,7 +216,16 @@ impl Cluster {
                         "a request should be answered only once"
                     );
                 }
-                Effect::View(_) => {}
+                Effect::View(change) => match *change {
+                    ViewChange::OrphanTask(task) => self.orphan_tasks.push(task),
+                    ViewChange::OrphanTasksRemoved { framework, agent } => {
+                        self.orphan_tasks.retain(|task| {
+                            task.framework_id.value != framework.as_str()
+                                || task.agent_id.value != agent.as_str()
+                        });
+                    }
+                    _ => {}
+                },
                 Effect::Audit(decision) => self.decisions.push(*decision),
                 Effect::Halt(reason) => self.halted = Some(reason),
             }

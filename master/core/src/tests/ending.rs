@@ -9,8 +9,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
-use super::cluster::{Cluster, RunningTask, framework_info, running, task};
-use crate::{Answer, LinkId};
+use super::cluster::{Cluster, RunningTask, config, framework_info, running, task};
+use crate::{Answer, Input, LinkId, RequestId};
 
 const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
@@ -24,6 +24,10 @@ fn offered(cluster: &mut Cluster) -> f64 {
     mezzo_types::Resources::from_proto(&resources).expect("valid").cpus().to_f64()
 }
 
+fn orphans(cluster: &Cluster) -> Vec<(&str, v1::TaskState)> {
+    cluster.orphan_tasks.iter().map(|task| (task.task_id.value.as_str(), task.state())).collect()
+}
+
 fn report_end(cluster: &mut Cluster, link: LinkId, id: &v1::FrameworkId) {
     let ended = FrameworkEnded { framework_id: id.value.clone() };
     cluster.agent_says(link, ToMaster::FrameworkEnded(ended));
@@ -35,9 +39,27 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
     let answer = cluster.call(stream, &id, call::Type::Teardown, |_| {});
     assert_eq!(answer, Ok(Answer::Accepted));
     assert_eq!(offered(&mut cluster), 3.0);
+    assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
     for _ in 0..2 {
         report_end(&mut cluster, link, &id);
         assert_eq!(offered(&mut cluster), 4.0);
+        assert!(cluster.orphan_tasks.is_empty());
+    }
+}
+
+#[test]
+fn orphan_tasks_are_removed_with_their_agent() {
+    for is_gone in [false, true] {
+        let RunningTask { mut cluster, link, agent, stream, id } = running();
+        cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
+        cluster.input(Input::LinkClosed { link });
+        assert_eq!(cluster.orphan_tasks.len(), 1);
+        if is_gone {
+            cluster.input(Input::MarkAgentGone { request: RequestId(0), agent: agent.into() });
+        } else {
+            cluster.advance(config().agent_reregister_timeout);
+        }
+        assert!(cluster.orphan_tasks.is_empty());
     }
 }
 
@@ -46,7 +68,7 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
     let RunningTask { mut cluster, link, agent, stream, id } = running();
-    cluster.input(crate::Input::LinkClosed { link });
+    cluster.input(Input::LinkClosed { link });
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     for _ in 0..2 {
         let left = AgentTask {
@@ -59,8 +81,10 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
         let messages = cluster.take_messages(link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
         assert_eq!(offered(&mut cluster), 3.0);
+        assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
         report_end(&mut cluster, link, &id);
         assert_eq!(offered(&mut cluster), 4.0);
+        assert!(cluster.orphan_tasks.is_empty());
         cluster = cluster.fail_over();
     }
 }

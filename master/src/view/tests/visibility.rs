@@ -76,6 +76,19 @@ fn responses_omit_hidden_objects() {
     }
 }
 
+#[test]
+fn responses_omit_hidden_orphan_tasks() {
+    let view = view();
+    for (of, id) in [("ann", "task-ann"), ("ann", "task-root"), ("bob", "task-bob")] {
+        view.apply(ViewChange::OrphanTask(task(of, id, "a", TaskState::TaskKilling)));
+    }
+    for id in ["ann", "bob"] {
+        view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
+    }
+    let seen = view.snapshot().seen_by(&caller_by("ann", ACLS));
+    assert_eq!(Vec::from_iter(seen.orphan_tasks.iter().map(|task| task.task_id())), ["task-ann"]);
+}
+
 #[tokio::test]
 async fn events_omit_hidden_objects() {
     let view = View::default();

@@ -53,5 +53,7 @@ fn append(whole: &mut Response, piece: Response) {
         lists.tasks.extend(more.tasks);
         lists.completed_tasks.extend(more.completed_tasks);
         lists.unreachable_tasks.extend(more.unreachable_tasks);
+        #[expect(deprecated, reason = "Mezzo lists the tasks of removed frameworks in this field")]
+        lists.orphan_tasks.extend(more.orphan_tasks);
     }
 }

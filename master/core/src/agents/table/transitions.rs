@@ -85,10 +85,12 @@ impl Agent {
         self.ending.remove(framework)
     }
 
-    /// Replaces the resources that removed frameworks still hold with the amounts that the agent reports at
-    /// registration.
-    pub(crate) fn replace_ending(&mut self, ending: BTreeMap<FrameworkId, Resources>) {
-        self.ending = ending;
+    /// Replaces the resources that removed frameworks still hold. Returns the previous resources.
+    pub(crate) fn replace_ending(
+        &mut self,
+        ending: BTreeMap<FrameworkId, Resources>,
+    ) -> BTreeMap<FrameworkId, Resources> {
+        std::mem::replace(&mut self.ending, ending)
     }
 
     /// Returns the agent's outstanding offers for modification. Only `Offers` can add or remove entries.
