@@ -6,6 +6,7 @@
 pub(crate) mod executors;
 mod outbox;
 pub(crate) mod port_load;
+pub(crate) mod volume_queue;
 pub(crate) mod waiting_memory;
 
 use std::collections::BTreeSet;
@@ -15,7 +16,6 @@ use mezzo_access::{AgentKey, OwnAgentKey};
 use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
 use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_containerizer::host::clock::Clock;
-use mezzo_agent_containerizer::volumes::Volumes;
 use mezzo_agent_core::{Change, Core, Effect, Input, LinkId, Statistics, ViewChange};
 use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent};
 use mezzo_proto::storage::v1::ContainerRecord;
@@ -28,6 +28,7 @@ use crate::checkpoint::{self, CheckpointStore};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
+use crate::event_loop::volume_queue::VolumeQueue;
 use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
 use crate::view::View;
@@ -86,7 +87,7 @@ pub(crate) struct Agent {
     pub(crate) view: View,
     pub(crate) statistics: watch::Sender<Statistics>,
     pub(crate) launch_times: LaunchTimes,
-    pub(crate) volumes: Volumes,
+    pub(crate) volumes: VolumeQueue,
     pub(crate) port_load: PortLoad,
     /// The key that verifies the tokens that the master issues to callers of this agent's API.
     pub(crate) agent_key: OwnAgentKey,
@@ -185,6 +186,10 @@ impl Agent {
                 }
                 // Cancel-safe. The channel cannot close, because `running` holds the sender.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
+                // Cancel-safe.
+                actions = running.agent.volumes.released() => {
+                    actions.into_iter().for_each(|action| running.carry_out(action));
+                }
                 () = sleep_until(running.agent.clock, timeout) => running.timeout(),
                 () = heartbeat.due() => {}
                 // `asked` keeps this future from being polled again after it has resolved.
@@ -378,7 +383,9 @@ impl EventLoop {
             changed
         });
         while let Some(action) = self.outbox.release() {
-            self.carry_out(action);
+            if let Some(action) = self.agent.volumes.postpone(action) {
+                self.carry_out(action);
+            }
         }
         self.has_waiting_kills &= !self.outbox.is_empty();
         if self.has_waiting_kills
@@ -386,9 +393,8 @@ impl EventLoop {
         {
             self.kill_without_records();
         }
-        // All DESTROY operations of this round share their syncs. Their updates may have been sent already. That is
-        // safe, because recovery repeats a removal until a later round handles the acknowledgement.
-        self.agent.volumes.finish_removals();
+        // Start the removals only now, so that all DESTROY operations of this round share their syncs.
+        self.agent.volumes.start_removals();
         Ok(())
     }
 
@@ -558,13 +564,12 @@ impl EventLoop {
                 if let Err(error) = &outcome {
                     tracing::warn!(%volumes, %error, "could not create persistent volumes");
                 }
-                let outcome = outcome.map_err(|error| error.to_string());
                 self.input(Input::VolumesMade { operation, outcome });
                 self.again = true;
             }
             Effect::RemoveVolumes { volumes, .. } => {
                 tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
-                self.agent.volumes.remove(&volumes);
+                self.agent.volumes.remove(volumes);
             }
             Effect::View(change) => self.show(change),
             Effect::Left { reason, .. } => self.left = Some(reason),

@@ -46,6 +46,7 @@ use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
 use crate::event_loop::executors::ExecutorHandle;
 use crate::event_loop::port_load::PortLoad;
+use crate::event_loop::volume_queue::VolumeQueue;
 use crate::event_loop::{
     Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
 };
@@ -412,7 +413,7 @@ impl RecoveredAgent {
         let locks = sandboxes.locks();
         metrics::register(&metrics, view.clone(), counted, sandboxes, clock, recovery);
         metrics::register_store(&metrics, records.store());
-        let volumes = Volumes::start(&work_dir, core.total());
+        let volumes = VolumeQueue::new(Volumes::start(&work_dir, core.total()));
         let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
         let open_files = OpenFiles::new(raise_open_files());
         let files = Files::new(view.clone(), &work_dir, locks, open_files);

@@ -34,6 +34,7 @@ use std::ops::RangeFrom;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
@@ -95,7 +96,7 @@ pub enum VolumeError {
 pub struct Volumes {
     work_dir: PathBuf,
     remover: Remover,
-    removals: Removals,
+    removals: Mutex<Removals>,
 }
 
 /// The remaining work for volumes that have been moved to `volumes/.removed`.
@@ -156,7 +157,7 @@ impl Volumes {
             }
             remover.remove(removed);
         }
-        Volumes { work_dir: work_dir.to_owned(), remover, removals: Removals::default() }
+        Volumes { work_dir: work_dir.to_owned(), remover, removals: Mutex::default() }
     }
 
     /// Creates empty directories for new volumes and syncs them to disk.
@@ -181,10 +182,11 @@ impl Volumes {
 
     /// Moves the directories of destroyed volumes to `volumes/.removed`, or deletes them in place if the move fails. A
     /// missing directory is not an error, because an earlier call has already removed it. Call
-    /// [`Self::finish_removals`] after a series of calls.
-    pub fn remove(&mut self, volumes: &Resources) {
+    /// [`Self::finish_removals`] after a series of calls. A task can make this call block for hours.
+    pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
-            let removed = place(&self.work_dir, volume).and_then(|place| self.removals.add(place));
+            let removed =
+                place(&self.work_dir, volume).and_then(|place| self.removals().add(place));
             // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
             // removes the data.
             if let Err(error) = removed {
@@ -195,8 +197,8 @@ impl Volumes {
 
     /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the deletion of the data.
     /// Syncs each directory only once.
-    pub fn finish_removals(&mut self) {
-        let Removals { to_sync, to_empty, .. } = std::mem::take(&mut self.removals);
+    pub fn finish_removals(&self) {
+        let Removals { to_sync, to_empty, .. } = std::mem::take(&mut *self.removals());
         for path in to_sync {
             if let Err(error) = sync(&path) {
                 tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes");
@@ -205,6 +207,10 @@ impl Volumes {
         for removed in to_empty {
             self.remover.remove(removed);
         }
+    }
+
+    fn removals(&self) -> MutexGuard<'_, Removals> {
+        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -356,7 +362,7 @@ mod tests {
     #[test]
     fn creates_empty_volume_and_removes_its_contents() {
         let work = tempfile::tempdir().unwrap();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let one = Resources::from(volume("eng/web", "v-1", ""));
         volumes.make(&one).unwrap();
         let path = work.path().join("volumes/roles/eng web/v-1");
@@ -384,7 +390,7 @@ mod tests {
     #[test]
     fn creates_and_removes_several_volumes_at_once() {
         let work = tempfile::tempdir().unwrap();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let mut both = Resources::from(volume("web", "a", ""));
         both.insert(volume("web", "b", ""));
         let role = work.path().join("volumes/roles/web");
@@ -399,7 +405,7 @@ mod tests {
     #[test]
     fn series_of_removals_shares_its_syncs() {
         let work = tempfile::tempdir().unwrap();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let role = work.path().join("volumes/roles/web");
         let removed = work.path().join("volumes/.removed");
         for id in ["a", "b", "c"] {
@@ -408,9 +414,9 @@ mod tests {
             volumes.remove(&one);
             assert!(!role.join(id).exists());
         }
-        assert_eq!(volumes.removals.to_sync, BTreeSet::from([role, removed.clone()]));
+        assert_eq!(volumes.removals().to_sync, BTreeSet::from([role, removed.clone()]));
         volumes.finish_removals();
-        assert!(volumes.removals.to_sync.is_empty());
+        assert!(volumes.removals().to_sync.is_empty());
         deleted(&removed);
     }
 
@@ -428,7 +434,7 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let disk = tempfile::tempdir().unwrap();
         let root = disk.path().display();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(r#""source": {{"type": "PATH", "path": {{"root": "{root}"}}}},"#);
         let path = Resources::from(volume("web", "v", &source));
         volumes.make(&path).unwrap();
@@ -447,7 +453,7 @@ mod tests {
     fn volume_on_a_mount_disk_leaves_nothing_to_the_next_volume() {
         let [work, disk, victim] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         fs::write(victim.path().join("precious"), "x").unwrap();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(
             r#""source": {{"type": "MOUNT", "mount": {{"root": "{}"}}}},"#,
             disk.path().display()
@@ -516,7 +522,7 @@ mod tests {
     #[test]
     fn frees_disk_without_free_inodes_for_the_next_role() {
         let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         volumes.make(&disk.volume("a")).unwrap();
         disk.use_up_inodes("roles/a/v");
         volumes.remove(&disk.volume("a"));
@@ -532,10 +538,10 @@ mod tests {
         let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
         fs::create_dir_all(disk.path("roles/a/v")).unwrap();
         disk.use_up_inodes("roles/a/v");
-        let mut volumes = Volumes::start(work.path(), &disk.volume("a"));
+        let volumes = Volumes::start(work.path(), &disk.volume("a"));
         volumes.remove(&disk.volume("a"));
         assert!(!disk.path("roles/a/v").exists());
-        assert_eq!(volumes.removals.to_sync, BTreeSet::from([disk.path("roles/a")]));
+        assert_eq!(volumes.removals().to_sync, BTreeSet::from([disk.path("roles/a")]));
         volumes.make(&disk.volume("a")).unwrap();
         assert_eq!(disk.path("roles/a/v").read_dir().unwrap().count(), 0);
     }
@@ -545,7 +551,7 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let elsewhere = tempfile::tempdir().unwrap();
         fs::write(elsewhere.path().join("precious"), "x").unwrap();
-        let mut volumes = Volumes::start(work.path(), &Resources::new());
+        let volumes = Volumes::start(work.path(), &Resources::new());
         let roles = work.path().join("volumes/roles/web");
         fs::create_dir_all(&roles).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), roles.join("v")).unwrap();

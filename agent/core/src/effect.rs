@@ -91,8 +91,8 @@ pub enum Effect {
         volumes: Resources,
         after: Position,
     },
-    /// Renames the directories of destroyed volumes at once, and deletes them in the background. A missing directory is
-    /// not an error: it was removed earlier.
+    /// Renames the directories of destroyed volumes, and deletes them in the background. A later `MakeVolumes` must not
+    /// overtake the rename. A missing directory is not an error: it was removed earlier.
     RemoveVolumes {
         volumes: Resources,
         after: Position,

@@ -1,0 +1,230 @@
+//! Removes destroyed volumes outside the event loop, and postpones the actions that depend on a removal.
+//!
+//! A removal renames a directory, and any task can make all renames between directories wait for hours. The event loop
+//! must keep running meanwhile, because only the event loop can kill that task.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_agent_containerizer::volumes::Volumes;
+use mezzo_agent_core::Effect;
+use mezzo_proto::internal::v1::agent_to_master::Message::OperationUpdate;
+use mezzo_types::{Resource, Resources};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout_at};
+
+use super::Action;
+
+/// Maximum time that actions wait for one batch of removals. It is long enough for the syncs of a slow disk. Without a
+/// limit, a CREATE that waits could delay the kill of the task that blocks the removal forever.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The agent's volumes, with the removals that have not finished.
+#[derive(Debug)]
+pub(crate) struct VolumeQueue {
+    volumes: Arc<Volumes>,
+    running: Option<Job>,
+    next: Batch,
+    timeout: Duration,
+}
+
+#[derive(Debug)]
+struct Job {
+    batch: Batch,
+    task: JoinHandle<()>,
+    /// `None` after the timeout has expired.
+    deadline: Option<Instant>,
+}
+
+/// Removals that share their syncs.
+#[derive(Debug, Default)]
+struct Batch {
+    destroyed: Vec<Resources>,
+    roles: BTreeSet<String>,
+    postponed: Vec<Action>,
+}
+
+impl Batch {
+    /// Returns whether this batch removes a volume of the same role as one of `volumes`. Such volumes share a parent
+    /// directory, which a blocked rename keeps locked, and may even have the same path.
+    fn conflicts_with(&self, volumes: &Resources) -> bool {
+        volumes.iter().filter_map(Resource::reservation_role).any(|role| self.roles.contains(role))
+    }
+
+    fn must_precede(&self, action: &Action) -> bool {
+        let Action::Effect(effect) = action else { return false };
+        match &**effect {
+            Effect::MakeVolumes { volumes, .. } => self.conflicts_with(volumes),
+            // Recovery repeats a removal only until the update of its DESTROY is acknowledged. The updates of other
+            // operations wait too, so that all updates stay in order.
+            Effect::Send { message, .. } => {
+                !self.destroyed.is_empty() && matches!(message.message, Some(OperationUpdate(_)))
+            }
+            _ => false,
+        }
+    }
+}
+
+impl VolumeQueue {
+    pub(crate) fn new(volumes: Volumes) -> Self {
+        VolumeQueue {
+            volumes: Arc::new(volumes),
+            running: None,
+            next: Batch::default(),
+            timeout: REMOVAL_TIMEOUT,
+        }
+    }
+
+    /// Creates the directories of new volumes. Fails if a removal in the same role has not finished.
+    pub(super) fn make(&self, volumes: &Resources) -> Result<(), String> {
+        let mut batches = self.running.iter().map(|job| &job.batch).chain([&self.next]);
+        if batches.any(|batch| batch.conflicts_with(volumes)) {
+            let message = "could not create the volume: the agent is still removing a destroyed \
+                 volume of the same role; try again later";
+            return Err(message.to_owned());
+        }
+        self.volumes.make(volumes).map_err(|error| error.to_string())
+    }
+
+    /// Adds destroyed volumes to the next batch of removals.
+    pub(super) fn remove(&mut self, volumes: Resources) {
+        let roles = volumes.iter().filter_map(Resource::reservation_role);
+        self.next.roles.extend(roles.map(str::to_owned));
+        self.next.destroyed.push(volumes);
+    }
+
+    /// Starts the next batch of removals, unless a batch is running.
+    pub(super) fn start_removals(&mut self) {
+        if self.running.is_some() || self.next.destroyed.is_empty() {
+            return;
+        }
+        let batch = std::mem::take(&mut self.next);
+        let (volumes, destroyed) = (Arc::clone(&self.volumes), batch.destroyed.clone());
+        let task = spawn_blocking(move || {
+            destroyed.iter().for_each(|resources| volumes.remove(resources));
+            volumes.finish_removals();
+        });
+        self.running = Some(Job { batch, task, deadline: Some(Instant::now() + self.timeout) });
+    }
+
+    /// Keeps `action` if it must wait for a removal, and returns it otherwise.
+    pub(super) fn postpone(&mut self, action: Action) -> Option<Action> {
+        let running = match &mut self.running {
+            Some(Job { deadline: None, .. }) => return Some(action),
+            running => running.as_mut().map(|job| &mut job.batch),
+        };
+        let mut newest_first = [&mut self.next].into_iter().chain(running);
+        let Some(batch) = newest_first.find(|batch| batch.must_precede(&action)) else {
+            return Some(action);
+        };
+        batch.postponed.push(action);
+        None
+    }
+
+    /// Waits until the running batch finishes or times out, and returns the actions that no longer wait. Cancel-safe.
+    pub(super) async fn released(&mut self) -> Vec<Action> {
+        let Some(job) = &mut self.running else { return pending().await };
+        let finished = match job.deadline {
+            Some(deadline) => timeout_at(deadline, &mut job.task).await,
+            None => Ok((&mut job.task).await),
+        };
+        let mut actions = std::mem::take(&mut job.batch.postponed);
+        match finished {
+            Ok(outcome) => {
+                if let Err(error) = outcome {
+                    tracing::error!(%error, "could not remove the data of destroyed volumes");
+                }
+                self.running = None;
+            }
+            Err(_) => {
+                tracing::warn!(
+                    "the removal of destroyed volumes is delayed; a task may be keeping a \
+                     directory locked, or the disk is slow"
+                );
+                job.deadline = None;
+                actions.append(&mut self.next.postponed);
+            }
+        }
+        actions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use mezzo_agent_core::LinkId;
+    use mezzo_proto::internal::v1::AgentToMaster;
+    use mezzo_types::{Position, Uuid16};
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    fn volume(role: &str) -> Resources {
+        let json = format!(
+            r#"[{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 64}},
+                "reservations": [{{"type": "DYNAMIC", "role": "{role}"}}],
+                "disk": {{"persistence": {{"id": "v"}},
+                    "volume": {{"mode": "RW", "container_path": "data"}}}}}}]"#
+        );
+        Resources::parse(&json, "*").unwrap()
+    }
+
+    fn create(role: &str) -> Action {
+        let (operation, volumes) = (Uuid16::default(), volume(role));
+        Action::Effect(Box::new(Effect::MakeVolumes { operation, volumes, after: Position::NONE }))
+    }
+
+    fn update() -> Action {
+        let message = Box::new(AgentToMaster { message: Some(OperationUpdate(Box::default())) });
+        Action::Effect(Box::new(Effect::Send { link: LinkId(1), message, after: Position::NONE }))
+    }
+
+    #[tokio::test]
+    async fn update_and_creation_wait_for_the_removal() {
+        let work = tempfile::tempdir().unwrap();
+        let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
+        queue.make(&volume("web")).unwrap();
+        queue.remove(volume("web"));
+        assert!(queue.postpone(update()).is_none());
+        queue.start_removals();
+        assert!(queue.postpone(create("web")).is_none());
+        assert!(queue.postpone(create("db")).is_some());
+
+        assert_eq!(queue.released().await.len(), 2);
+        assert!(!work.path().join("volumes/roles/web/v").exists());
+        assert!(queue.postpone(update()).is_some());
+        queue.make(&volume("web")).unwrap();
+    }
+
+    #[test]
+    fn blocked_removal_fails_only_creations_in_its_role() {
+        let runtime = Builder::new_current_thread().max_blocking_threads(1).enable_time().build();
+        runtime.unwrap().block_on(async {
+            let work = tempfile::tempdir().unwrap();
+            let path = work.path().join("volumes/roles/web/v");
+            let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
+            queue.timeout = Duration::ZERO;
+            queue.make(&volume("web")).unwrap();
+            // Block the removal by occupying the only thread.
+            let (unblock, unblocked) = mpsc::channel::<()>();
+            let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
+            queue.remove(volume("web"));
+            queue.start_removals();
+            assert!(queue.postpone(create("web")).is_none());
+
+            assert_eq!(queue.released().await.len(), 1);
+            assert!(path.exists());
+            assert!(queue.postpone(update()).is_some());
+            assert!(queue.make(&volume("web")).unwrap_err().contains("still removing"));
+            queue.make(&volume("db")).unwrap();
+
+            drop(unblock);
+            assert!(queue.released().await.is_empty());
+            assert!(!path.exists());
+            queue.make(&volume("web")).unwrap();
+        });
+    }
+}
