@@ -4,6 +4,7 @@
 mod agent_link;
 mod allocation_service;
 mod backups;
+mod encoded_message;
 mod endpoints;
 mod event_records;
 mod files;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::Stream;
 use http::{Request, Response};
@@ -15,11 +15,11 @@ use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
 use mezzo_proto::v1::master::{Call, SubscribeRequest};
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType};
 use tonic::codegen::{Body, Service, StdError};
 use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
 use tonic::{Code, Status};
 
+use super::encoded_message::EncodedMessage;
 use super::operator::invoke;
 use super::operator_grpc::{Api, status};
 use super::reads;
@@ -32,37 +32,6 @@ use crate::view::{CloseReason, Watch};
 const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";
 const LIST: &str = "/mezzo.v1.master.Operator/List";
 const SUBSCRIBE: &str = "/mezzo.v1.master.Operator/Subscribe";
-
-/// A protobuf message that is already encoded, held as a list of byte chunks.
-#[derive(Debug, Default, Clone)]
-struct EncodedMessage(Vec<Bytes>);
-
-impl Message for EncodedMessage {
-    fn encode_raw(&self, buffer: &mut impl BufMut) {
-        for part in &self.0 {
-            buffer.put_slice(part);
-        }
-    }
-
-    fn merge_field(
-        &mut self,
-        _: u32,
-        _: WireType,
-        _: &mut impl Buf,
-        _: DecodeContext,
-    ) -> Result<(), prost::DecodeError> {
-        // Ignore the field: `EncodedMessage` is only sent, never decoded.
-        Ok(())
-    }
-
-    fn encoded_len(&self) -> usize {
-        self.0.iter().map(Bytes::len).sum()
-    }
-
-    fn clear(&mut self) {
-        self.0.clear();
-    }
-}
 
 #[derive(Debug, Clone)]
 pub(crate) struct OperatorService {
