@@ -401,6 +401,8 @@ fn table(fixture: &Fixture) -> Vec<String> {
     rows.push(grpc("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
     let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
     rows.push(grpc("mezzo.v1.master.Operator/List", &framed(&list)));
+    let page = v1::master::ListPageRequest { call: Some(list), ..Default::default() };
+    rows.push(grpc("mezzo.v1.master.Operator/ListPage", &framed(&page)));
     let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
     let token = v1::master::IssueAgentTokenRequest { agent_id };
     rows.push(grpc("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));

@@ -25,6 +25,7 @@ mod log_tools;
 mod masters;
 mod mesos_clients;
 mod operators;
+mod pagination;
 mod partition;
 mod plugins;
 mod python_sdk;

@@ -276,6 +276,13 @@ impl master::operator_server::Operator for FakeOperator {
         Err(Status::unimplemented("unimplemented, as in older masters"))
     }
 
+    async fn list_page(
+        &self,
+        _: Request<master::ListPageRequest>,
+    ) -> Result<Response<master::ListPageResponse>, Status> {
+        Err(Status::unimplemented("unimplemented, as in older masters"))
+    }
+
     async fn kill_task(
         &self,
         _: Request<master::KillTaskRequest>,

@@ -6,7 +6,8 @@ use mezzo_proto::json;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{
     Call, Event, IssueAgentTokenRequest, IssueAgentTokenResponse, KillTaskRequest,
-    KillTaskResponse, Response as OperatorResponse, SubscribeRequest,
+    KillTaskResponse, ListPageRequest, ListPageResponse, Response as OperatorResponse,
+    SubscribeRequest,
 };
 use mezzo_types::{FrameworkId, TaskId};
 use tonic::{Request, Response, Status};
@@ -42,6 +43,16 @@ impl Operator for Api {
     async fn list(&self, _: Request<Call>) -> Result<Response<Self::ListStream>, Status> {
         Err(Status::internal(
             "internal error: the gRPC method List was routed to the wrong handler",
+        ))
+    }
+
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method.
+    async fn list_page(
+        &self,
+        _: Request<ListPageRequest>,
+    ) -> Result<Response<ListPageResponse>, Status> {
+        Err(Status::internal(
+            "internal error: the gRPC method ListPage was routed to the wrong handler",
         ))
     }
 

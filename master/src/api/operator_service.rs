@@ -1,4 +1,4 @@
-//! Wraps tonic's generated operator service and overrides the methods `Invoke`, `List` and `Subscribe`. The overrides
+//! Wraps tonic's generated operator service and overrides the methods that read the cluster state. The overrides
 //! send large responses and events as cached bytes instead of encoding them for each caller.
 
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use mezzo_access::Caller;
 use mezzo_http_server::{Budget, ResponseMemory, SMALL_MESSAGE_BYTES, send_messages};
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::master::operator_server::{self, OperatorServer};
-use mezzo_proto::v1::master::{Call, SubscribeRequest};
+use mezzo_proto::v1::master::{Call, ListPageRequest, SubscribeRequest};
 use prost::Message;
 use tonic::codegen::{Body, Service, StdError};
 use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
@@ -27,10 +27,11 @@ use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::leader::handle::LeaderGone;
-use crate::view::{CloseReason, Watch};
+use crate::view::{CloseReason, PageQuery, Watch};
 
 const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";
 const LIST: &str = "/mezzo.v1.master.Operator/List";
+const LIST_PAGE: &str = "/mezzo.v1.master.Operator/ListPage";
 const SUBSCRIBE: &str = "/mezzo.v1.master.Operator/Subscribe";
 
 #[derive(Debug, Clone)]
@@ -41,7 +42,7 @@ pub(crate) struct OperatorService {
 
 impl OperatorService {
     pub(crate) fn new(context: Context) -> Self {
-        // tonic's generated server handles all methods except `Invoke`, `List` and `Subscribe`. It decodes on the async
+        // tonic's generated server handles the methods that this service does not override. It decodes on the async
         // runtime's threads, so accept only small requests; these methods take little more than ids.
         let others = OperatorServer::new(Api::new(context.clone()))
             .max_decoding_message_size(SMALL_MESSAGE_BYTES)
@@ -82,6 +83,13 @@ where
                 let mut grpc = Grpc::new(codec)
                     .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX));
                 Ok(grpc.server_streaming(List(context), request).await)
+            }
+            .boxed(),
+            LIST_PAGE => async move {
+                let codec = CheckedCodec::<EncodedMessage, ListPageRequest>::default();
+                let mut grpc = Grpc::new(codec)
+                    .apply_max_message_size_config(Some(SMALL_MESSAGE_BYTES), Some(usize::MAX));
+                Ok(grpc.unary(ListPage(context), request).await)
             }
             .boxed(),
             SUBSCRIBE => async move {
@@ -167,6 +175,26 @@ impl ServerStreamingService<Bytes> for List {
                 Ok(EncodedMessage(piece.parts))
             });
             Ok(tonic::Response::new(Box::pin(futures::stream::iter(pieces)) as Messages))
+        }
+        .boxed()
+    }
+}
+
+struct ListPage(Context);
+
+impl UnaryService<ListPageRequest> for ListPage {
+    type Response = EncodedMessage;
+    type Future = BoxFuture<'static, Result<tonic::Response<EncodedMessage>, Status>>;
+
+    fn call(&mut self, request: tonic::Request<ListPageRequest>) -> Self::Future {
+        let context = self.0.clone();
+        let caller = Caller::of(request.extensions());
+        let query = PageQuery::new(request.get_ref());
+        async move {
+            let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let made = context.readers.make(move |view| view.snapshot().page(&caller, &query));
+            let page = made.await.map_err(failed)?;
+            Ok(tonic::Response::new(EncodedMessage(page.parts)))
         }
         .boxed()
     }

@@ -10,6 +10,7 @@
 //! | `task`, `agent`, `framework`, `entries` | entries of the lists |
 //! | `sum`, `role`, `totals` | incrementally updated resource sums |
 //! | `snapshot` | snapshots and v1 responses |
+//! | `page_query`, `pagination` | requests and responses of the gRPC method `ListPage` |
 //! | `endpoints` | responses of the legacy Mesos endpoints |
 //! | `parts`, `scan` | responses in chunks; access to encoded messages |
 //! | `visibility` | filtering by the caller's permissions |
@@ -22,7 +23,9 @@ mod entries;
 mod event;
 mod framework;
 mod idle;
+mod page_query;
 mod pages;
+mod pagination;
 mod parts;
 mod role;
 mod scan;
@@ -45,6 +48,7 @@ use mezzo_types::ROLE_BYTES_MAX;
 pub(crate) use endpoints::{MasterFacts, TasksQuery};
 pub(crate) use event::heartbeat;
 pub(crate) use framework::FrameworkFigures;
+pub(crate) use page_query::PageQuery;
 pub(crate) use parts::ChunkedBody;
 pub(crate) use role::RoleFigures;
 pub(crate) use snapshot::{Read, Snapshot};

@@ -53,7 +53,7 @@ pub(crate) enum Read {
 }
 
 impl Read {
-    fn kind(self) -> Type {
+    pub(super) fn kind(self) -> Type {
         match self {
             Read::State => Type::GetState,
             Read::Agents => Type::GetAgents,
@@ -66,7 +66,7 @@ impl Read {
     }
 
     /// Returns the number and name of the protobuf field of `Response` that holds the result of this read.
-    fn field(self) -> (u32, &'static str) {
+    pub(super) fn field(self) -> (u32, &'static str) {
         match self {
             Read::State => (9, "get_state"),
             Read::Agents => (10, "get_agents"),

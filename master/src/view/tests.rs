@@ -5,6 +5,7 @@ mod json;
 mod load;
 mod model;
 mod orphans;
+mod pagination;
 mod sizes;
 mod visibility;
 

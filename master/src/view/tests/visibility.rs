@@ -3,6 +3,7 @@
 use mezzo_access::Caller;
 use mezzo_master_core::TaskDelta;
 
+use super::pagination::{LISTS, merged_pages};
 use super::*;
 use crate::access::callers::caller_by;
 
@@ -87,6 +88,18 @@ fn responses_omit_hidden_orphan_tasks() {
     }
     let seen = view.snapshot().seen_by(&caller_by("ann", ACLS));
     assert_eq!(Vec::from_iter(seen.orphan_tasks.iter().map(|task| task.task_id())), ["task-ann"]);
+}
+
+#[test]
+fn pages_omit_hidden_objects() {
+    let view = view();
+    let ann = caller_by("ann", ACLS);
+    for (kind, list) in LISTS {
+        let visible = view.snapshot().seen_by(&ann).response(list, Encoding::Protobuf).concat();
+        let visible = Response::decode(visible).expect("a response");
+        // Each list has one visible object. A second page would reveal that hidden objects exist.
+        assert_eq!(merged_pages(&view, &ann, kind), (visible, 1), "{kind:?}");
+    }
 }
 
 #[tokio::test]

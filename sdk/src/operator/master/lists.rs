@@ -1,4 +1,4 @@
-//! List calls. Over gRPC the response is streamed in chunks, which bounds the message size.
+//! List calls. Over gRPC the response is streamed in chunks or read in pages, which bounds the message size.
 
 use mezzo_access::AuthChannel;
 use tonic::{Code, Response as Answer, Status};
@@ -6,9 +6,34 @@ use tonic::{Code, Response as Answer, Status};
 use super::{Backend, Master};
 use crate::error::OperatorError;
 use crate::v1::master::operator_client::OperatorClient;
-use crate::v1::master::{Call, Response, call};
+use crate::v1::master::{Call, ListPageRequest, ListPageResponse, Response, call};
 
 impl Master {
+    /// Returns one page of the response to GET_TASKS, GET_FRAMEWORKS or GET_AGENTS. Pass an empty `page_token` for the
+    /// first page, then each page's `next_page_token` until that token is empty. A `page_size` of 0 selects the master's
+    /// default. A Mezzo extension that requires gRPC.
+    ///
+    /// # Errors
+    /// Returns an [`OperatorError`] if `query` is another call, the token is invalid or the connection is lost.
+    pub async fn list_page(
+        &self,
+        query: call::Type,
+        page_size: u32,
+        page_token: &str,
+    ) -> Result<ListPageResponse, OperatorError> {
+        let Backend::Grpc(leader) = &self.backend else {
+            return Err(OperatorError::NeedsGrpc { call: "ListPage", transport: self.transport });
+        };
+        let call = Some(Call { r#type: Some(query as i32), ..Default::default() });
+        let request = ListPageRequest { call, page_size, page_token: page_token.to_owned() };
+        let ask = |mut client: OperatorClient<AuthChannel>| {
+            let request = request.clone();
+            async move { client.list_page(request).await }
+        };
+        let answer = leader.ask(ask).await;
+        answer.map(Answer::into_inner).map_err(|status| self.failed("ListPage", status))
+    }
+
     /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into one response. Uses an
     /// ordinary non-streaming call over HTTP, or if the master is too old to stream lists.
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
