@@ -75,6 +75,9 @@ impl Snapshot {
                 }
             }
         }
+        for task in self.visible_orphan_tasks(viewer) {
+            selection.add((task.framework_id(), task.task_id()), 4, task);
+        }
         selection.encode(TaskEntry::clone)
     }
 

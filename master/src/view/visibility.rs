@@ -136,6 +136,22 @@ impl Viewer {
 }
 
 impl Snapshot {
+    /// Iterates over the orphan tasks that `viewer` may see; over all of them if it is `None`. The ACLs need the
+    /// framework's user, so a task is hidden if the history lacks its framework.
+    pub(super) fn visible_orphan_tasks(
+        &self,
+        viewer: Option<&Viewer>,
+    ) -> impl Iterator<Item = &TaskEntry> {
+        let completed: BTreeMap<_, _> =
+            self.completed.iter().map(|entry| (entry.id(), &entry.facts.info)).collect();
+        self.orphan_tasks.iter().filter(move |task| {
+            viewer.is_none_or(|viewer| {
+                let framework = completed.get(task.framework_id());
+                framework.is_some_and(|info| viewer.sees_task(task.user(), info))
+            })
+        })
+    }
+
     /// Removes everything that the caller may not see.
     pub(crate) fn seen_by(self, caller: &Caller) -> Snapshot {
         let Some(viewer) = Viewer::of(caller) else { return self };
@@ -146,12 +162,6 @@ impl Snapshot {
             agents.iter().map(|agent| Arc::new(viewer.agent(agent, Some(&ids)))).collect()
         };
         let operations = self.operations.iter().filter(|one| viewer.sees_operation(one));
-        // The ACLs need the framework's user, so an orphan task is hidden if the history lacks its framework.
-        let completed: BTreeMap<_, _> =
-            self.completed.iter().map(|entry| (entry.id(), &entry.facts.info)).collect();
-        let orphan_tasks = self.orphan_tasks.iter().filter(|task| {
-            completed.get(task.framework_id()).is_some_and(|of| viewer.sees_task(task.user(), of))
-        });
         Snapshot {
             agents: Agents {
                 registered: agents(&self.agents.registered),
@@ -160,7 +170,7 @@ impl Snapshot {
                 gone: agents(&self.agents.gone),
             },
             completed: self.completed.iter().filter_map(|one| viewer.framework(one)).collect(),
-            orphan_tasks: orphan_tasks.cloned().collect(),
+            orphan_tasks: self.visible_orphan_tasks(Some(&viewer)).cloned().collect(),
             operations: operations.cloned().collect(),
             weights: Arc::clone(&self.weights),
             quotas: Arc::clone(&self.quotas),

@@ -73,6 +73,7 @@ fn pages_add_up_to_full_list() {
         launch(&view, id, "t");
     }
     view.apply(ViewChange::Task(task("f", "u", "c", TaskState::TaskUnreachable)));
+    view.apply(ViewChange::OrphanTask(task("h", "t", "a", TaskState::TaskKilling)));
     view.apply(ViewChange::Offer(news(offer("o", "f", "a"))));
     view.apply(ViewChange::FrameworkCompleted { id: "h".into(), unix_ns: SECOND });
     for ((kind, list), count) in LISTS.into_iter().zip([4, 3, 4]) {
