@@ -13,8 +13,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use mezzo_types::ContainerId;
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
@@ -35,6 +35,9 @@ const ROTATIONS_AT_ONCE: usize = 2;
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which size checks, or the recovery of containers, continue without waiting for the current file.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time that the recovery of all containers together waits for their files. Without this limit, many tasks that
+/// keep their files locked could delay a restart until the master marks the agent unreachable.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 
@@ -45,6 +48,8 @@ pub(crate) struct Rotation(Arc<Shared>);
 struct Shared {
     rotator: Arc<Rotator>,
     pump: Option<AbortHandle>,
+    /// Set when the first container is recovered.
+    recovery_deadline: OnceLock<Instant>,
 }
 
 struct Rotator {
@@ -122,7 +127,7 @@ impl Rotation {
             turns: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
         });
         let pump = method.map(|_| tokio::spawn(Arc::clone(&rotator).keep()).abort_handle());
-        Ok(Rotation(Arc::new(Shared { rotator, pump })))
+        Ok(Rotation(Arc::new(Shared { rotator, pump, recovery_deadline: OnceLock::new() })))
     }
 
     /// Starts rotating the output of a container that is about to run.
@@ -146,7 +151,7 @@ impl Rotation {
     }
 
     /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks for at most
-    /// [`CHECK_TIMEOUT`].
+    /// [`CHECK_TIMEOUT`]; all calls together block for at most [`RECOVERY_TIMEOUT`].
     pub(crate) fn watch_again(&self, container: &ContainerId, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
@@ -158,7 +163,9 @@ impl Rotation {
             let _running = running;
             rotator.recover(&id, &sandbox, method);
         });
-        let _ = ended.recv_timeout(CHECK_TIMEOUT);
+        let deadline = self.0.recovery_deadline.get_or_init(|| Instant::now() + RECOVERY_TIMEOUT);
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let _ = ended.recv_timeout(remaining.min(CHECK_TIMEOUT));
     }
 
     /// Stops watching the output of an ended container.

@@ -1,6 +1,5 @@
 use std::fs;
 use std::thread;
-use std::time::Instant;
 
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
@@ -40,7 +39,11 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
 
     rotation.watch(&"running".into(), blocked.path(), outputs.map(OwnedFd::from).each_ref());
     wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
-    rotation.watch_again(&"recovered".into(), blocked.path());
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for number in 0..100 {
+        rotation.watch_again(&format!("recovered-{number}").as_str().into(), blocked.path());
+        assert!(Instant::now() < deadline, "recovery waits for each blocked container");
+    }
     rotation.watch_again(&"other".into(), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
