@@ -104,6 +104,11 @@ pub enum ResourceFault {
     Revocable(&'static str),
     #[error("only persistent volumes can be shared")]
     Shared,
+    #[error(
+        "the list already has this disk with a different `disk.volume` or `disk.persistence.principal`; list the \
+         disk only once"
+    )]
+    ConflictingCopy,
 }
 
 impl Resources {
@@ -112,9 +117,14 @@ impl Resources {
     pub fn from_proto(messages: &[v1::Resource]) -> Result<Resources, ResourceError> {
         let mut all = Resources::new();
         for (index, message) in messages.iter().enumerate() {
-            Resource::from_proto(message)
-                .and_then(|resource| all.try_insert(resource).map_err(ResourceFault::Sum))
-                .map_err(|fault| ResourceError { index, name: message.name.clone(), fault })?;
+            let error = |fault| ResourceError { index, name: message.name.clone(), fault };
+            let resource = Resource::from_proto(message).map_err(error)?;
+            // The list stores only the first copy of a volume, and `to_proto` repeats that copy. A large first copy
+            // followed by many small copies would make the result far larger than `messages`.
+            if all.has_conflicting_copy(&resource) {
+                return Err(error(ResourceFault::ConflictingCopy));
+            }
+            all.try_insert(resource).map_err(|sum| error(ResourceFault::Sum(sum)))?;
         }
         Ok(all)
     }

@@ -128,6 +128,14 @@ impl Resources {
         Ok(())
     }
 
+    /// Returns whether the list has the same volume or indivisible disk with another creator or other mount settings.
+    pub(crate) fn has_conflicting_copy(&self, resource: &Resource) -> bool {
+        resource.is_counted()
+            && self
+                .position(resource)
+                .is_ok_and(|at| self.list()[at].resource.disk != resource.disk)
+    }
+
     fn insert_copies(&mut self, resource: Resource, copies: u32) {
         if resource.value.is_empty() || copies == 0 {
             return;

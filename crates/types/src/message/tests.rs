@@ -213,3 +213,19 @@ fn rejects_amounts_whose_sum_exceeds_the_maximum() {
         "resource 3 (`mem`): the amounts of this resource in the list add up to 1000000000001; the maximum is 10^12"
     );
 }
+
+#[test]
+fn rejects_copies_of_a_volume_that_differ() {
+    let volume = |principal: &str, path: &str| {
+        let fields = format!(
+            r#","role":"db","disk":{{"persistence":{{"id":"v","principal":"{principal}"}},
+                "volume":{{"mode":"RW","container_path":"{path}"}}}}"#
+        );
+        message(&scalar("disk", "64", &fields))
+    };
+    let after_first = |second| Resources::from_proto(&[volume("alice", "data"), second]);
+    assert_eq!(after_first(volume("alice", "data")).unwrap().to_proto().len(), 2);
+    for second in [volume("bob", "data"), volume("alice", "other")] {
+        assert_eq!(after_first(second).unwrap_err().fault, ResourceFault::ConflictingCopy);
+    }
+}

@@ -273,7 +273,7 @@ fn each_rule_has_its_error_message() {
             ),
         ),
         (
-            create(&format!("{},{}", volume("d", ""), volume("e", ""))),
+            create(&format!("{},{}", volume("d", ""), volume("d", ""))),
             "'create.volumes' names the persistence id 'v' twice for role 'web': it must be unique"
                 .to_owned(),
         ),
