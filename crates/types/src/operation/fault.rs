@@ -92,6 +92,11 @@ pub enum OperationFault {
          them, or omit 'disk'"
     )]
     EmptyDisk { field: &'static str, resource: String },
+    #[error(
+        "'{field}' has {resource} with 'disk.volume' but without 'disk.persistence': only \
+         persistent volumes can be mounted; omit 'disk.volume'"
+    )]
+    MountWithoutVolume { field: &'static str, resource: String },
     #[error("'{field}' names the persistence id '{id}' twice for role '{role}': it must be unique")]
     RepeatedId { field: &'static str, id: String, role: String },
     #[error("'{0}' is a shared volume, whose size cannot change")]

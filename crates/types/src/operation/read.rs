@@ -230,11 +230,13 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
     let mut providers = BTreeSet::new();
     for resource in resources.iter() {
         providers.insert(resource.provider_id.as_deref());
-        if let Some(disk) = resource.disk.as_deref()
-            && disk.persistence.is_none()
-            && disk.source.is_none()
-        {
+        let Some(disk) = resource.disk.as_deref() else { continue };
+        if disk.persistence.is_none() && disk.source.is_none() {
             return Err(Fault::EmptyDisk { field, resource: resource.to_string() });
+        }
+        // Comparisons ignore `volume`, so RESERVE and UNRESERVE would otherwise attach it to the agent's disk.
+        if disk.persistence.is_none() && disk.volume.is_some() {
+            return Err(Fault::MountWithoutVolume { field, resource: resource.to_string() });
         }
     }
     if providers.len() > 1 {

@@ -96,6 +96,19 @@ fn rejects_conversion_of_missing_resources() {
 }
 
 #[test]
+fn rejects_mount_settings_on_a_disk_without_volume() {
+    let disk = r#"{"name": "disk", "type": "SCALAR", "scalar": {"value": 64},
+        "reservations": [{"type": "DYNAMIC", "role": "web"}],
+        "disk": {"source": {"type": "PATH", "path": {"root": "/mnt"}},
+                 "volume": {"mode": "RW", "container_path": "data"}}}"#;
+    for (kind, field) in [("RESERVE", "reserve"), ("UNRESERVE", "unreserve")] {
+        let error =
+            refuse(&format!(r#"{{"type": "{kind}", "{field}": {{"resources": [{disk}]}}}}"#));
+        assert!(error.contains("with 'disk.volume' but without 'disk.persistence'"), "{error}");
+    }
+}
+
+#[test]
 fn errors_hide_reservations_of_other_roles() {
     let agent = parse("cpus:2;disk:9") + reserved("disk:50", "payroll") + reserved("disk:1", "web");
     let unreserve = ResourceOperation::Unreserve { resources: reserved("disk:7", "web") };
