@@ -1,6 +1,7 @@
 //! Creates offers from allocations, and rescinds offers that become invalid.
 
 mod accept;
+mod budget;
 mod inverse;
 mod table;
 
@@ -88,11 +89,13 @@ impl Master {
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(ORDINARY_BYTES);
+            let principal = framework.principal().unwrap_or_default().to_owned();
             if excess_bytes > 0
-                && framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
+                && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
+                    || !self.offers.budgets.has_room(&principal, excess_bytes))
             {
-                // This offer would take the framework's outstanding offers over their size limit. Return the resources
-                // to the allocator as if the framework had declined the offer.
+                // This offer would take the outstanding offers of the framework or its principal over their size limit.
+                // Return the resources to the allocator as if the framework had declined the offer.
                 let Allocation { framework, agent, resources, .. } = allocation;
                 self.allocator.offer_ended(now, &agent, &resources);
                 self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));
@@ -128,6 +131,7 @@ impl Master {
                 id,
                 Offer {
                     framework: allocation.framework,
+                    principal,
                     agent: allocation.agent,
                     role: allocation.role.to_string(),
                     resources: allocation.resources,

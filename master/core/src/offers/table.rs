@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Resources};
 
+use super::budget::OfferBudgets;
 use crate::agents::{Agent, Agents};
 use crate::frameworks::{Framework, Frameworks};
 
@@ -11,6 +12,8 @@ use crate::frameworks::{Framework, Frameworks};
 #[derive(Debug)]
 pub(crate) struct Offer {
     pub(crate) framework: FrameworkId,
+    /// The principal that is charged for the offer; empty if the framework is not authenticated.
+    pub(crate) principal: String,
     pub(crate) agent: AgentId,
     pub(crate) role: String,
     /// The offered resources, with `role` as their allocation role.
@@ -26,6 +29,7 @@ pub(crate) struct Offer {
 pub(crate) struct Offers {
     by_id: IdMap<OfferId, Offer>,
     next: u64,
+    pub(crate) budgets: OfferBudgets,
 }
 
 /// Offers of one agent, or to one framework. Only [`Offers`] changes this list.
@@ -87,6 +91,7 @@ impl Offers {
             list.ids.insert(id.clone());
             list.excess_bytes += offer.excess_bytes;
         }
+        self.budgets.add(&offer);
         self.by_id.insert(id, offer);
     }
 
@@ -97,6 +102,7 @@ impl Offers {
         id: &OfferId,
     ) -> Option<Offer> {
         let offer = self.by_id.swap_remove(id)?;
+        self.budgets.remove(&offer);
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
             framework.offers_mut().forget(id, &offer);
         }

@@ -47,3 +47,28 @@ fn large_offers_are_split_and_limited_per_framework() {
     let second = offered(&mut cluster);
     assert_eq!(first.len() + second.len(), AGENTS + 1, "the remaining agents are offered next");
 }
+
+#[test]
+fn large_offers_are_limited_per_principal() {
+    let mut cluster = Cluster::new();
+    cluster.master.offers.budgets.bytes_max = 300_000;
+    for link in 0..20 {
+        register(&mut cluster, 100 + link, "agents", None).expect("admitted");
+    }
+    let subscribe = |cluster: &mut Cluster, principal: &str| {
+        let stream = cluster.subscribe_as(Some(principal), framework_info(true));
+        cluster.advance(Duration::from_secs(6));
+        let events = cluster.take_events(stream).into_iter();
+        let offers = events.filter_map(|event| event.offers).flat_map(|event| event.offers);
+        (stream, Vec::from_iter(offers))
+    };
+    let (stream, first) = subscribe(&mut cluster, "alice");
+    assert!((1..10).contains(&first.len()), "{} offers", first.len());
+    let (waiting, second) = subscribe(&mut cluster, "alice");
+    assert_eq!(second.len(), 0, "the principal has reached its limit");
+    assert_eq!(subscribe(&mut cluster, "bob").1.len(), first.len());
+
+    cluster.call(stream, &first[0].framework_id, call::Type::Teardown, |_| {}).expect("accepted");
+    cluster.advance(Duration::from_secs(6));
+    assert!(cluster.take_events(waiting).iter().any(|event| event.offers.is_some()));
+}
