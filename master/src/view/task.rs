@@ -16,10 +16,12 @@ use super::scan::{self, put_head, put_varint};
 use mezzo_legacy_json as legacy;
 
 // Field numbers of `v1::Task` and `v1::TaskStatus`.
+const NAME: u64 = 1;
 const TASK_ID: u64 = 2;
 const FRAMEWORK_ID: u64 = 3;
 const AGENT_ID: u64 = 5;
 const STATE: u64 = 6;
+const RESOURCES: u64 = 7;
 const STATUSES: u64 = 8;
 const STATUS_UPDATE_STATE: u64 = 9;
 const STATUS_UPDATE_UUID: u64 = 10;
@@ -163,6 +165,11 @@ impl TaskEntry {
         self.bytes.len()
     }
 
+    pub(super) fn name(&self) -> &str {
+        std::str::from_utf8(scan::content(&self.bytes, NAME).unwrap_or_default())
+            .unwrap_or_default()
+    }
+
     pub(super) fn task_id(&self) -> &str {
         scan::id(&self.bytes, TASK_ID).unwrap_or_default()
     }
@@ -191,8 +198,13 @@ impl TaskEntry {
         self.began
     }
 
+    /// Decodes only the task's resources. The rest of the task can have tens of thousands of labels.
     pub(super) fn resources(&self) -> Resources {
-        Resources::from_proto(&self.decode().resources).unwrap_or_default()
+        let messages: Vec<_> = scan::fields(&self.bytes)
+            .filter(|field| field.number == RESOURCES)
+            .filter_map(|field| v1::Resource::decode(&self.bytes[field.content]).ok())
+            .collect();
+        Resources::from_proto(&messages).unwrap_or_default()
     }
 }
 
@@ -238,6 +250,20 @@ mod tests {
             }],
             ..v1::Task::default()
         }
+    }
+
+    #[test]
+    fn reads_name_and_resources_without_decoding_labels() {
+        const LABELS: u32 = 11;
+        let resources = Resources::parse("cpus:1;mem:32", "*").expect("resources");
+        let task =
+            v1::Task { name: "n".into(), resources: resources.to_proto(), ..v1::Task::default() };
+        let mut bytes = task.encode_to_vec();
+        // Append malformed labels, which would make decoding the whole task fail.
+        put_head(&mut bytes, LABELS, 1);
+        bytes.push(0xff);
+        let entry = TaskEntry::of(bytes.into());
+        assert_eq!((entry.name(), entry.resources()), ("n", resources));
     }
 
     #[test]

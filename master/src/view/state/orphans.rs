@@ -53,9 +53,9 @@ fn key_of(task: &TaskEntry) -> (FrameworkId, AgentId) {
 
 impl State {
     pub(super) fn put_orphan_task(&mut self, mut task: v1::Task) {
-        if let Some(known) = self.known_task(&task).map(TaskEntry::decode) {
-            task.name = known.name;
-            task.user = known.user;
+        if let Some(known) = self.known_task(&task) {
+            known.name().clone_into(&mut task.name);
+            task.user = known.user().map(str::to_owned);
         }
         task.name = task.name.chars().take(NAME_CHARACTERS_MAX).collect();
         let task = TaskEntry::new(task, None);
