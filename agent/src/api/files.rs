@@ -20,6 +20,7 @@ use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 use tokio::sync::watch;
+use tokio::task::JoinError;
 
 use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::read_threads::{PrincipalThreads, ReadThreads};
@@ -108,6 +109,9 @@ impl Files {
         }
         let located = self.view.locate(caller, framework.as_ref(), &task);
         let located = located.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
+        let read_error = |source| FileError::Read { path: request.path.clone(), source };
+        let thread_error = |error: JoinError| read_error(io::Error::other(error));
+        let (files, threads) = (self.clone(), self.threads.of(caller));
         let (directory, stage) = match located {
             Some(mut located) => {
                 let container = located.container.as_ref();
@@ -121,25 +125,26 @@ impl Files {
                     // Wait until the sandbox has been created.
                     located.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
                 }
-                (self.sandbox(&located)?, Some(located.stage))
+                let stage = located.stage.clone();
+                let sandbox = threads.run(move || files.sandbox(&located));
+                (sandbox.await.map_err(thread_error)??, Some(stage))
             }
             None => {
                 let framework = framework.ok_or_else(|| unknown_task(caller, &task))?;
-                let executor = task.as_str().into();
-                let latest = self.find_authorized_run(caller, &framework, &executor, None)?;
+                let (caller, executor) = (caller.clone(), ExecutorId::from(task.as_str()));
+                let find = move || files.find_authorized_run(&caller, &framework, &executor, None);
+                let latest = threads.run(find).await.map_err(thread_error)??;
                 (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
             }
         };
-        let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let (path, locks) = (request.path.clone(), self.locks.clone());
         let positions = request.follow || request.with_rotated;
-        let threads = self.threads.of(caller);
         let opened = threads.run(move || {
             let source = Source::open(open_run(&directory)?, &path, locks)?;
             let span = source.span()?;
             Ok((source, span))
         });
-        let opened = opened.await.map_err(|error| read_error(io::Error::other(error)))?;
+        let opened = opened.await.map_err(thread_error)?;
         let (source, span) = opened.map_err(|why| match why {
             SandboxPathError::Missing => FileError::NoFile { path: request.path.clone(), task },
             SandboxPathError::Failed(source) => read_error(source),
@@ -209,6 +214,9 @@ impl Files {
     /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
     /// Sandbox paths contain the agent id, so this looks under the current agent id first, and then under the ids that
     /// this agent had earlier.
+    ///
+    /// A task can make this call block for hours, by keeping an old sandbox of the executor locked. The garbage
+    /// collector then waits for that sandbox while it holds the lock of the parent directory.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,
@@ -344,9 +352,12 @@ mod tests {
     use std::os::unix::fs::{FileExt, symlink};
     use std::time::Duration;
 
+    use futures::FutureExt;
     use mezzo_agent_core::{TaskView, ViewChange};
     use mezzo_proto::v1;
+    use tokio::runtime::Builder;
     use tokio::sync::mpsc;
+    use tokio::task::spawn_blocking;
 
     use super::*;
 
@@ -490,6 +501,22 @@ mod tests {
         assert_eq!(fixture.read(request("stdout")).await.unwrap(), b"old");
         let follow = ReadFileRequest { follow: true, ..request("stdout") };
         assert_eq!(fixture.read(follow).await.unwrap(), b"old");
+    }
+
+    #[test]
+    fn looks_up_sandboxes_on_blocking_threads() {
+        let runtime = Builder::new_current_thread().max_blocking_threads(1).enable_all().build();
+        runtime.unwrap().block_on(async {
+            let fixture = Fixture::new();
+            // Without a sandbox, a read ends right after the lookup.
+            std::fs::remove_dir(fixture.sandbox()).unwrap();
+            // Block the lookups by occupying the only thread.
+            let (_unblock, unblocked) = std::sync::mpsc::channel::<()>();
+            let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
+            assert!(fixture.read(request("stdout")).now_or_never().is_none());
+            fixture.put(TaskStage::Launching);
+            assert!(fixture.read(request("stdout")).now_or_never().is_none());
+        });
     }
 
     #[tokio::test]
