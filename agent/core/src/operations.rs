@@ -12,6 +12,8 @@
 
 mod table;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
 use mezzo_proto::v1;
@@ -79,6 +81,15 @@ impl Core {
                 format!("the operation cannot be applied to the agent's resources: {error}");
             (OperationState::OperationDropped, message)
         })?;
+        // The master checks this too, but assumes that its earlier DESTROY operations succeed. Creating a volume again
+        // would list its directory, which a task can keep locked for hours.
+        if let ResourceOperation::Create { volumes } = &operation
+            && let Some((id, role)) = taken_key(self.operations.total(), volumes)
+        {
+            let message =
+                format!("the persistence id '{id}' is in use by another volume of role '{role}'");
+            return Err((OperationState::OperationFailed, message));
+        }
         if let ResourceOperation::Destroy { volumes } = &operation {
             let used = volumes.iter().find_map(|volume| Some((volume, self.volume_user(volume)?)));
             if let Some((volume, task)) = used {
@@ -139,4 +150,15 @@ impl Core {
             None => self.statistics.operation_acknowledgements_invalid += 1,
         }
     }
+}
+
+/// Returns the persistence id and the role of a volume, which together identify the volume on its agent.
+fn volume_key(resource: &Resource) -> Option<(&str, &str)> {
+    Some((resource.persistence_id()?, resource.reservation_role()?))
+}
+
+/// Returns the first [key](volume_key) of `volumes` that a volume in `total` has too.
+fn taken_key<'a>(total: &'a Resources, volumes: &'a Resources) -> Option<(&'a str, &'a str)> {
+    let taken: BTreeSet<_> = total.iter().filter_map(volume_key).collect();
+    volumes.iter().filter_map(volume_key).find(|key| taken.contains(key))
 }

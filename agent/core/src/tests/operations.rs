@@ -197,6 +197,15 @@ fn failed_volume_creation_changes_nothing() {
 }
 
 #[test]
+fn refuses_to_create_existing_volume() {
+    let mut world = world();
+    world.with_volume();
+    world.apply(3, create("v"));
+    assert_eq!(world.state(3), Some(OperationState::OperationFailed));
+    assert!(!world.transcript().contains("make volumes"));
+}
+
+#[test]
 fn drops_requests_for_missing_resources() {
     let mut world = world();
     world.apply(1, create("v"));
