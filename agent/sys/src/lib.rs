@@ -2,7 +2,7 @@
 //!
 //! - [`fork`], [`Parent`], [`KeptFds`]: fork of a single-threaded process into new namespaces;
 //! - [`kill_unless_exec_within`]: a time limit for a forked process;
-//! - [`fork_beside`], [`tcp_socket_beside`]: a process, a socket in the namespaces of another process;
+//! - [`fork_beside`], [`tcp_socket_beside`]: creating a process or a socket in the namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
 //! - [`default_signals`], [`ignore_signal`]: signal dispositions;

@@ -105,7 +105,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     init_logging(level).map_err(|error| Failure::of(&error))?;
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new("`mezzo dev` has to run as root")
-            .hint("the agent creates cgroups and namespaces for the tasks; try sudo"));
+            .hint("the agent needs root to create cgroups and namespaces; try sudo"));
     }
     let mut interrupts = Interrupts::listen()?;
     let directory = data_directory(&flags.data_dir)?;

@@ -28,7 +28,7 @@ const BYTES_PER_FRAME: u64 = 64;
 /// the worst case: a gRPC client sends two updates even for the smallest message, which has 16 bytes.
 const BYTES_PER_UPDATE: u64 = 8;
 
-/// Maximum number of unused control frames that a peer can save up for a later burst.
+/// Maximum allowance, in control frames, that a peer can accumulate and then spend in one burst.
 const SAVED_MAX: u64 = 10_000;
 
 /// Number of WINDOW_UPDATE frames per request that do not count against the peer's rate limit for control frames.

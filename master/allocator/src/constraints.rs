@@ -71,8 +71,8 @@ pub enum ConstraintError {
     #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
     TooLong { bytes: usize, most: usize },
     #[error(
-        "predicate makes the framework's Unicode regular expressions too expensive to parse: use \
-         fewer character classes, avoid case-insensitive matching, or write the expressions in \
+        "predicate exceeds the parsing limit for all non-ASCII regular expressions of a framework: \
+         use fewer character classes, avoid case-insensitive matching, or write the expressions in \
          ASCII"
     )]
     UnicodeClasses,

@@ -170,7 +170,7 @@ fn object<M: JsonMessage>(what: &str, body: &Bytes) -> Result<M, Response> {
     json::from_slice(body).map_err(|error| malformed(what, &error))
 }
 
-/// Parses `body`, a JSON array, into a message of type `M` in which only `field` is set, to that array.
+/// Parses `body` as a JSON array. Returns a message of type `M` that has the array in `field`, and no other fields.
 fn array<M: JsonMessage>(field: &str, what: &str, body: &Bytes) -> Result<M, Response> {
     with_array("", field, what, body)
 }

@@ -18,7 +18,7 @@ use mezzo_tests::{Cluster, Daemon};
 
 use crate::framework::Probe;
 
-/// Timeout for a daemon to close a connection. It exceeds every limit in `docs/limits.md`.
+/// How long a test waits for a daemon to close a connection. Must exceed the daemon's timeouts that these tests trigger.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The resource usage of a daemon.

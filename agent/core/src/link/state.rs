@@ -13,8 +13,8 @@ use crate::operations::Operations;
 use crate::output::Output;
 use crate::tasks::TaskKey;
 
-/// Time that a master has to confirm a registration. That normally takes milliseconds, so a slower master is stopped or
-/// partitioned, and a new connection may reach a working master.
+/// Time that a master has to confirm a registration. That normally takes milliseconds. A master that misses this
+/// deadline is probably hung or partitioned, so the agent reconnects to find a working master.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
