@@ -157,7 +157,9 @@ impl Fixture {
     ) -> String {
         let ask = |who: Option<&str>| {
             let kind_of_body = match kind {
-                Kind::Grpc | Kind::GrpcStream => ("Content-Type", "application/grpc"),
+                Kind::Grpc | Kind::GrpcList | Kind::GrpcStream => {
+                    ("Content-Type", "application/grpc")
+                }
                 Kind::Once | Kind::Stream => JSON,
             };
             let mut headers = vec![kind_of_body];
@@ -194,6 +196,8 @@ enum Kind {
     /// A streaming HTTP response; wait only for its first record.
     Stream,
     Grpc,
+    /// A gRPC response with a list; read all of it.
+    GrpcList,
     /// A streaming gRPC response; wait only for its first event.
     GrpcStream,
 }
@@ -221,7 +225,11 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
             }
             events
         }
-        Kind::Grpc | Kind::GrpcStream => Vec::new(),
+        Kind::GrpcList if by_status.is_none() => {
+            let chunks = std::iter::repeat_with(|| answer.chunk());
+            chunks.take_while(|chunk| !chunk.is_empty()).flatten().collect()
+        }
+        Kind::Grpc | Kind::GrpcList | Kind::GrpcStream => Vec::new(),
         Kind::Once | Kind::Stream => answer.body().into_bytes(),
     };
     let text = String::from_utf8_lossy(&text).into_owned();
@@ -400,9 +408,9 @@ fn table(fixture: &Fixture) -> Vec<String> {
     rows.push(by_grpc("mezzo.v1.master.Operator/Subscribe", Kind::GrpcStream, &nothing));
     rows.push(grpc("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
     let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
-    rows.push(grpc("mezzo.v1.master.Operator/List", &framed(&list)));
+    rows.push(by_grpc("mezzo.v1.master.Operator/List", Kind::GrpcList, &framed(&list)));
     let page = v1::master::ListPageRequest { call: Some(list), ..Default::default() };
-    rows.push(grpc("mezzo.v1.master.Operator/ListPage", &framed(&page)));
+    rows.push(by_grpc("mezzo.v1.master.Operator/ListPage", Kind::GrpcList, &framed(&page)));
     let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
     let token = v1::master::IssueAgentTokenRequest { agent_id };
     rows.push(grpc("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));

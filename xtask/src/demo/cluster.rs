@@ -153,7 +153,9 @@ impl Cluster {
     pub fn wait_child(&mut self, child: &mut Child, limit: Duration) -> Result<ExitStatus> {
         let end = Instant::now() + limit;
         while Instant::now() < end {
-            if let Some(status) = child.try_wait().context("cannot check whether mezzo has exited")? {
+            if let Some(status) =
+                child.try_wait().context("cannot check whether mezzo has exited")?
+            {
                 return Ok(status);
             }
             self.alive()?;
