@@ -6,6 +6,7 @@
 pub(crate) mod executors;
 mod outbox;
 pub(crate) mod port_load;
+mod volume_creator;
 pub(crate) mod volume_queue;
 pub(crate) mod waiting_memory;
 
@@ -21,13 +22,14 @@ use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent}
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_store::{Batch, Progress, WriteError};
 use mezzo_telemetry::Heartbeat;
-use mezzo_types::{ContainerId, Position, Resources};
+use mezzo_types::{ContainerId, Position, Resources, Uuid16};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::{self, CheckpointStore};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
+use crate::event_loop::volume_creator::{CREATION_TIMEOUT, VolumeCreator};
 use crate::event_loop::volume_queue::VolumeQueue;
 use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
@@ -124,6 +126,7 @@ struct EventLoop {
     position: Position,
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
+    volume_creator: VolumeCreator,
     synced: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     short: bool,
@@ -154,6 +157,7 @@ impl Agent {
             position: Position::NONE,
             link: None,
             executors: Executors::new(),
+            volume_creator: VolumeCreator::default(),
             received_bytes: 0,
             synced,
             short: false,
@@ -189,6 +193,10 @@ impl Agent {
                 // Cancel-safe.
                 actions = running.agent.volumes.released() => {
                     actions.into_iter().for_each(|action| running.carry_out(action));
+                }
+                // Cancel-safe.
+                (operation, outcome) = running.volume_creator.finished() => {
+                    running.volumes_made(operation, outcome);
                 }
                 () = sleep_until(running.agent.clock, timeout) => running.timeout(),
                 () = heartbeat.due() => {}
@@ -316,6 +324,13 @@ impl EventLoop {
             | ContainerEvent::Checked { .. } => {}
         }
         self.input(Input::Container(event));
+    }
+
+    fn volumes_made(&mut self, operation: Uuid16, outcome: Result<(), String>) {
+        if let Err(error) = &outcome {
+            tracing::warn!(%operation, %error, "could not create persistent volumes");
+        }
+        self.input(Input::VolumesMade { operation, outcome });
     }
 
     fn take_sync(&mut self, syncs: &mut watch::Receiver<SyncProgress>) -> Result<(), LoopError> {
@@ -557,15 +572,16 @@ impl EventLoop {
                     self.again = true;
                 }
             }
-            // Create the volumes synchronously: it takes only a few file system calls, and later effects depend on the
-            // result.
             Effect::MakeVolumes { operation, volumes, .. } => {
-                let outcome = self.agent.volumes.make(&volumes);
-                if let Err(error) = &outcome {
-                    tracing::warn!(%volumes, %error, "could not create persistent volumes");
+                tracing::info!(%operation, %volumes, "creating persistent volumes");
+                let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
+                    let make = move || disks.make(&volumes).map_err(|error| error.to_string());
+                    self.volume_creator.start(operation, CREATION_TIMEOUT, make)
+                });
+                if let Err(error) = started {
+                    self.volumes_made(operation, Err(error));
+                    self.again = true;
                 }
-                self.input(Input::VolumesMade { operation, outcome });
-                self.again = true;
             }
             Effect::RemoveVolumes { volumes, .. } => {
                 tracing::info!(%volumes, "removing the data of destroyed persistent volumes");

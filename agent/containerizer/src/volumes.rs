@@ -160,7 +160,7 @@ impl Volumes {
         Volumes { work_dir: work_dir.to_owned(), remover, removals: Mutex::default() }
     }
 
-    /// Creates empty directories for new volumes and syncs them to disk.
+    /// Creates empty directories for new volumes and syncs them to disk. A task can make this call block for hours.
     ///
     /// # Errors
     /// Fails if a volume cannot be created. Directories created before the failure remain, empty.

@@ -77,15 +77,15 @@ impl VolumeQueue {
         }
     }
 
-    /// Creates the directories of new volumes. Fails if a removal in the same role has not finished.
-    pub(super) fn make(&self, volumes: &Resources) -> Result<(), String> {
+    /// Returns the [`Volumes`] with which to create `volumes`. Fails if a removal in the same role has not finished.
+    pub(super) fn allow_creation(&self, volumes: &Resources) -> Result<Arc<Volumes>, String> {
         let mut batches = self.running.iter().map(|job| &job.batch).chain([&self.next]);
         if batches.any(|batch| batch.conflicts_with(volumes)) {
             let message = "could not create the volume: the agent is still removing a destroyed \
                  volume of the same role; try again later";
             return Err(message.to_owned());
         }
-        self.volumes.make(volumes).map_err(|error| error.to_string())
+        Ok(Arc::clone(&self.volumes))
     }
 
     /// Adds destroyed volumes to the next batch of removals.
@@ -172,6 +172,11 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
+    fn make(queue: &VolumeQueue, role: &str) -> Result<(), String> {
+        let volume = volume(role);
+        queue.allow_creation(&volume)?.make(&volume).map_err(|error| error.to_string())
+    }
+
     fn create(role: &str) -> Action {
         let (operation, volumes) = (Uuid16::default(), volume(role));
         Action::Effect(Box::new(Effect::MakeVolumes { operation, volumes, after: Position::NONE }))
@@ -186,7 +191,7 @@ mod tests {
     async fn update_and_creation_wait_for_the_removal() {
         let work = tempfile::tempdir().unwrap();
         let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
-        queue.make(&volume("web")).unwrap();
+        make(&queue, "web").unwrap();
         queue.remove(volume("web"));
         assert!(queue.postpone(update()).is_none());
         queue.start_removals();
@@ -196,7 +201,7 @@ mod tests {
         assert_eq!(queue.released().await.len(), 2);
         assert!(!work.path().join("volumes/roles/web/v").exists());
         assert!(queue.postpone(update()).is_some());
-        queue.make(&volume("web")).unwrap();
+        make(&queue, "web").unwrap();
     }
 
     #[test]
@@ -207,7 +212,7 @@ mod tests {
             let path = work.path().join("volumes/roles/web/v");
             let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
             queue.timeout = Duration::ZERO;
-            queue.make(&volume("web")).unwrap();
+            make(&queue, "web").unwrap();
             // Block the removal by occupying the only thread.
             let (unblock, unblocked) = mpsc::channel::<()>();
             let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
@@ -218,13 +223,13 @@ mod tests {
             assert_eq!(queue.released().await.len(), 1);
             assert!(path.exists());
             assert!(queue.postpone(update()).is_some());
-            assert!(queue.make(&volume("web")).unwrap_err().contains("still removing"));
-            queue.make(&volume("db")).unwrap();
+            assert!(make(&queue, "web").unwrap_err().contains("still removing"));
+            make(&queue, "db").unwrap();
 
             drop(unblock);
             assert!(queue.released().await.is_empty());
             assert!(!path.exists());
-            queue.make(&volume("web")).unwrap();
+            make(&queue, "web").unwrap();
         });
     }
 }

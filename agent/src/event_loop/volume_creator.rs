@@ -1,0 +1,107 @@
+//! Creates volumes outside the event loop.
+//!
+//! A creation lists the volume's directory. If that directory is left over from an earlier volume, a task can keep it
+//! locked for hours.
+//!
+//! A creation that has timed out cannot be cancelled, so all later creations fail until it ends. It cannot race with
+//! the removal of its volumes either, because a volume can be destroyed only after a successful creation.
+
+use std::future::pending;
+use std::time::Duration;
+
+use mezzo_types::Uuid16;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout_at};
+
+/// Maximum time that the core waits for a creation. It is long enough for the syncs of a slow disk. Without a limit, a
+/// CREATE could delay the kill of the task that blocks the creation forever.
+pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs one creation at a time on a blocking thread.
+#[derive(Debug, Default)]
+pub(super) struct VolumeCreator {
+    task: Option<JoinHandle<Result<(), String>>>,
+    /// The operation that waits for `task`, and its deadline. `None` after the result has been reported.
+    waiting: Option<(Uuid16, Instant)>,
+}
+
+impl VolumeCreator {
+    /// Starts `make`. Fails if the previous creation has not ended.
+    pub(super) fn start(
+        &mut self,
+        operation: Uuid16,
+        timeout: Duration,
+        make: impl FnOnce() -> Result<(), String> + Send + 'static,
+    ) -> Result<(), String> {
+        if self.task.as_ref().is_some_and(|task| !task.is_finished()) {
+            let message = "could not create the volume: an earlier creation on this agent is \
+                 still blocked; try again later";
+            return Err(message.to_owned());
+        }
+        self.task = Some(spawn_blocking(make));
+        self.waiting = Some((operation, Instant::now() + timeout));
+        Ok(())
+    }
+
+    /// Waits until the creation ends or times out, and returns its operation and result exactly once. Cancel-safe.
+    pub(super) async fn finished(&mut self) -> (Uuid16, Result<(), String>) {
+        let (Some(task), Some((operation, deadline))) = (&mut self.task, self.waiting) else {
+            return pending().await;
+        };
+        let outcome = match timeout_at(deadline, task).await {
+            Ok(joined) => {
+                self.task = None;
+                joined.unwrap_or_else(|error| Err(format!("could not create the volume: {error}")))
+            }
+            Err(_) => {
+                let message = "could not create the volume in time: a task may be keeping its \
+                     directory locked, or the disk is slow; try again later";
+                Err(message.to_owned())
+            }
+        };
+        self.waiting = None;
+        (operation, outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    const FIRST: Uuid16 = Uuid16([1; 16]);
+    const SECOND: Uuid16 = Uuid16([2; 16]);
+
+    #[tokio::test]
+    async fn reports_each_result_once() {
+        let mut creator = VolumeCreator::default();
+        for (operation, outcome) in [(FIRST, Err("disk full".to_owned())), (SECOND, Ok(()))] {
+            let expected = (operation, outcome.clone());
+            creator.start(operation, CREATION_TIMEOUT, move || outcome).unwrap();
+            assert_eq!(creator.finished().await, expected);
+            assert!(timeout_at(Instant::now(), creator.finished()).await.is_err());
+        }
+    }
+
+    #[tokio::test]
+    async fn blocked_creation_times_out_and_fails_later_creations_until_it_ends() {
+        let mut creator = VolumeCreator::default();
+        let (unblock, unblocked) = mpsc::channel::<()>();
+        let blocked = move || unblocked.recv().map_err(|error| error.to_string());
+        creator.start(FIRST, Duration::ZERO, blocked).unwrap();
+        let (operation, outcome) = creator.finished().await;
+        assert_eq!(operation, FIRST);
+        assert!(outcome.unwrap_err().contains("in time"));
+        let error = creator.start(SECOND, CREATION_TIMEOUT, || Ok(())).unwrap_err();
+        assert!(error.contains("still blocked"));
+        assert!(timeout_at(Instant::now(), creator.finished()).await.is_err());
+
+        // The blocked creation now fails, and its late result must be discarded.
+        drop(unblock);
+        while creator.start(SECOND, CREATION_TIMEOUT, || Ok(())).is_err() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(creator.finished().await, (SECOND, Ok(())));
+    }
+}
