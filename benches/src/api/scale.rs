@@ -170,7 +170,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "GiB",
             Some(Goal::AtMost(8.0)),
             format!(
-                "resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
+                "sum of the resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
                  the frameworks {:.0} MiB",
                 memory[0] / MIB,
                 memory[1] / MIB,
