@@ -70,7 +70,8 @@ pub(crate) struct ContainerTask {
     /// left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
-    /// Counts of refused forks before the first probe of the health check, or at its previous failure.
+    /// Snapshot of the counters of forks that a process limit refused. Taken before the first health probe, and again
+    /// at each failed probe.
     refused_forks: Arc<RefusedForks>,
     /// True once this run of the agent has started a probe of the health check.
     has_probed_health: bool,

@@ -43,9 +43,9 @@ pub(crate) const FORMAT_KEY: &[u8] = b"mezzo.format";
 /// Key of the owner: the first value passed to [`Store::claim`](crate::Store::claim), in UTF-8.
 pub(crate) const OWNER_KEY: &[u8] = b"mezzo.owner";
 
-/// Key of the sync marker: the sequence number of the last durable write, 8 bytes big-endian. Always the first
-/// change of its batch. A marker after a damaged part of the write-ahead log shows whether synced data was
-/// lost.
+/// Key of the sync marker. Its value is the sequence number of the last durable write (8 bytes, big-endian). The marker
+/// is always the first change in its batch. If the write-ahead log is damaged, a later marker tells whether the damaged
+/// writes had already been synced.
 pub(crate) const SYNCED_KEY: &[u8] = b"mezzo.synced";
 
 pub(crate) fn synced_value(sequence: u64) -> [u8; 8] {

@@ -1,5 +1,5 @@
-//! Clients that continuously write and read the registry through any master and record a history: [`Registers`]. Each
-//! register is the weight of one role.
+//! Clients ([`Registers`]) that continuously read and write role weights through any master, and record a history. The
+//! linearizability check treats each role's weight as one register.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

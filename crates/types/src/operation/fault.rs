@@ -63,7 +63,7 @@ pub enum OperationFault {
     )]
     NoVolume { field: &'static str, resource: String },
     #[error(
-        "'{field}' has {resource} without 'disk.volume': set it to give the volume's path in \
+        "'{field}' has {resource} without 'disk.volume': add it with the volume's path in \
          the sandbox"
     )]
     NoMount { field: &'static str, resource: String },

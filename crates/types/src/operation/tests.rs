@@ -250,7 +250,7 @@ fn each_rule_has_its_error_message() {
         (
             create(&disk(r#", "disk": {"persistence": {"id": "v"}}"#)),
             format!(
-                "'create.volumes' has {shown} without 'disk.volume': set it to give the \
+                "'create.volumes' has {shown} without 'disk.volume': add it with the \
                  volume's path in the sandbox"
             ),
         ),

@@ -56,8 +56,9 @@ fn holds_back_agent_after_waiting_time() {
 #[test]
 fn hold_back_expires_and_has_cooldown() {
     let mut a = contended(Some(Duration::from_secs(10)));
-    // Only two of the four tasks end, so the agent never has enough free for `large`. The CPU that is freed at second 1
-    // is offered to `small`. By second 11, `large` has waited 10 s, so the allocator withholds the second CPU for it.
+    // `small` runs four tasks with one CPU each. Only two of them end, so the agent never has enough free CPUs for
+    // `large`. The CPU that is freed at second 1 is offered to `small`. By second 11, `large` has waited 10 s, so the
+    // allocator withholds the second CPU for it.
     for second in [1, 11] {
         recover(&mut a, at(second * 1000), "small", "s1", &room(1, 100).allocate("r"), None);
         let offers = allocate(&mut a, at(second * 1000));
