@@ -1,9 +1,8 @@
 //! Compiles `mezzo-init`, which the launcher embeds.
 //!
-//! It is not a cargo target of its own because a program without `std` needs `panic = "abort"`, and
-//! cargo chooses the panic strategy for a whole profile: the tests and every daemon would have to
-//! share it. So the compiler that cargo uses is called directly, with the flags that make a
-//! static program of a few kilobytes.
+//! `mezzo-init` is not a cargo target, because a program without `std` needs `panic = "abort"`. Cargo sets the panic
+//! strategy for a whole profile, so the tests and every daemon would have to abort on panic too. Instead, this script
+//! calls cargo's `rustc` directly, with flags that produce a static program of a few kilobytes.
 
 use std::path::PathBuf;
 use std::process::Command;

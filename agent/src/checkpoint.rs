@@ -102,7 +102,7 @@ pub(crate) struct CheckpointStore {
 }
 
 impl CheckpointStore {
-    /// Opens `<work_dir>/meta`. Blocks for as long as replaying its log takes.
+    /// Opens the store in `<work_dir>/meta`. Blocks while the store replays its write-ahead log.
     pub(crate) fn open(work_dir: &Path) -> Result<Self, CheckpointError> {
         let path = store_path(work_dir);
         if work_dir.join("store/CURRENT").exists() {

@@ -408,7 +408,7 @@ impl EventLoop {
         {
             self.kill_without_records();
         }
-        // Start the removals only now, so that all DESTROY operations of this round share their syncs.
+        // Start the volume removals only now, so that all DESTROY operations of this round share their disk syncs.
         self.agent.volumes.start_removals();
         Ok(())
     }

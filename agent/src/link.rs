@@ -162,8 +162,8 @@ impl Masters {
     ) -> Result<Self, MasterAddressError> {
         let mut settings = DetectorSettings::default();
         if !identity.is_encrypted() && !trusts_network {
-            // A false leader could run tasks as root. Without certificates, the agent can identify only a local master,
-            // by the owner of its socket.
+            // An impostor master could run tasks as root. Without certificates, the agent can verify only a local
+            // master, by the owner of its socket. So trust an unprotected ZooKeeper entry only if it is local.
             settings.accepts_unverified = is_own;
         }
         let detector = Detector::with_settings(master, settings).map_err(MasterAddressError)?;

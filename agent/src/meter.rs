@@ -47,7 +47,7 @@ pub(crate) struct Reading {
     pub(crate) statistics: v1::ResourceStatistics,
 }
 
-/// The eBPF features that are on, and the features that are off with their reasons.
+/// The enabled eBPF features, and the reason why each remaining feature is disabled.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Features {
     pub(crate) on: BTreeSet<Feature>,

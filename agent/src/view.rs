@@ -661,7 +661,7 @@ mod tests {
     }
 
     /// Simulates an attack: a framework fills the history with tasks of one id, and then asks for a file of that task.
-    /// The lookup holds the view's lock, for which the event loop waits.
+    /// A slow lookup would stall the event loop, because the lookup holds the view's lock.
     #[test]
     fn locates_reused_task_id_in_linear_time() {
         let view = View::default();

@@ -92,7 +92,8 @@ impl Events {
         Ok(Events { endings: open("ENDINGS")?, denials: open("DENIALS")? })
     }
 
-    /// Returns the descriptors to poll: for exits and kills, and for denials.
+    /// Returns the two descriptors to poll. The first signals exits and out-of-memory kills; the second signals
+    /// denials.
     pub fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
         [self.endings.as_fd(), self.denials.as_fd()]
     }

@@ -82,8 +82,8 @@ impl KernelTypes {
         Some(all)
     }
 
-    /// Returns the byte offset of a field, such as `task_struct.sched_info.run_delay`. For arrays, uses the first
-    /// element.
+    /// Returns the byte offset of a field, such as `task_struct.sched_info.run_delay`. If a part of the dotted name is
+    /// an array, the lookup continues in the array's first element.
     pub fn offset(&self, path: &str) -> Option<u32> {
         let (mut number, fields) = self.start(path)?;
         let mut offset = 0;

@@ -126,8 +126,8 @@ pub(crate) fn forget_running(pins: &Pins) -> std::io::Result<()> {
     map.set(0u32.as_bytes(), &vec![0; map.value_length() * map.copies()])
 }
 
-/// Empties [`Options::offered_ports`](crate::Options::offered_ports) for the programs that an earlier agent left
-/// attached in the directory `pins`. Does nothing if there are no such programs.
+/// Clears the eBPF map of [`Options::offered_ports`](crate::Options::offered_ports) that an earlier agent pinned in the
+/// directory `pins`. That agent's programs then stop guarding the offered ports. Does nothing if the map is missing.
 ///
 /// # Errors
 /// Fails if the map cannot be opened or updated.

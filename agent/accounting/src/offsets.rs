@@ -32,8 +32,8 @@ const FIELDS: &[(&str, &str)] = &[
 ];
 
 /// Global variables of the eBPF programs that hold the element size of an array in a kernel struct. Each variable has
-/// two candidate field paths, and the first path that names an array is used. Two are needed because Linux 6.2 changed
-/// `rss_stat` from a struct with an array to an array of structs.
+/// two candidate fields, and the first field that is an array is used. Two candidates are needed because Linux 6.2
+/// changed `rss_stat` from a struct with an array to an array of structs.
 const STRIDES: &[(&str, [&str; 2])] =
     &[("MM_COUNT_STRIDE", ["mm_struct.rss_stat", "mm_struct.rss_stat.count"])];
 
@@ -57,8 +57,8 @@ impl Offsets {
         self.0.iter().map(|(name, value)| (*name, value.unwrap_or(0)))
     }
 
-    /// Returns the path of the first kernel struct field that is needed but that this kernel lacks. `names` are the
-    /// eBPF global variables that hold the offsets of the needed fields.
+    /// Returns the dotted name (`struct.field`) of the first needed field that this kernel lacks. `names` are the eBPF
+    /// global variables that hold the offsets of the needed fields.
     pub fn missing(&self, names: &[&str]) -> Option<&'static str> {
         let missing =
             |name: &str| self.0.iter().any(|(other, value)| *other == name && value.is_none());

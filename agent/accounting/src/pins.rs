@@ -24,7 +24,7 @@ pub(crate) struct Pins {
 }
 
 impl Pins {
-    /// Names the pin directory below `parent`, which may be missing.
+    /// Builds the path of the pin directory below `parent`. Does not create the directory or check that it exists.
     pub fn at(parent: &Path) -> Self {
         Pins { parent: parent.to_owned(), directory: parent.join(format!("v{LAYOUT}")) }
     }

@@ -51,8 +51,8 @@ pub struct Mount {
     pub read_only: bool,
     #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7")]
     pub source: Option<MountSource>,
-    /// Inode number that the source path must have, or 0 for any. It detects a task that replaces the source directory
-    /// after the agent has checked the path.
+    /// Inode number that the source path must have, or 0 for any. A mismatch shows that a task replaced the source
+    /// directory after the agent checked the path.
     #[prost(uint64, tag = "8")]
     pub source_inode: u64,
 }

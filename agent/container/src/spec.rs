@@ -85,7 +85,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Returns whether an environment variable or a volume may need a secret.
+    /// Returns whether the container may need a secret: an environment variable has a secret, or there is any volume.
     pub fn has_secrets(&self) -> bool {
         let variables = self.command().and_then(|command| command.environment.as_ref());
         let variables = variables.map(|all| all.variables.as_slice()).unwrap_or_default();

@@ -12,8 +12,8 @@ use std::thread;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::{self, JoinError};
 
-/// Number of calls of [`run_delayable`] that may use the pool at the same time. A thread of the pool is cheaper than a
-/// new thread.
+/// Number of [`run_delayable`] calls that may use tokio's blocking thread pool at the same time. Further calls start a
+/// new thread, which costs more.
 const DELAYABLE_IN_POOL: usize = 32;
 
 struct Wakeup(Notify);
@@ -52,8 +52,9 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
     }
 }
 
-/// Runs `work`, which a task can delay for hours. Many such calls would use up tokio's blocking thread pool, so calls
-/// beyond [`DELAYABLE_IN_POOL`] get a new thread, if one can be started.
+/// Runs `work` that a process in a container can block for hours, for example by keeping a directory locked in the
+/// kernel. Many such calls would use up tokio's blocking thread pool, so calls beyond [`DELAYABLE_IN_POOL`] get a new
+/// thread, if one can be started.
 pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) {
     static IN_POOL: Semaphore = Semaphore::const_new(DELAYABLE_IN_POOL);
     let permit = IN_POOL.try_acquire().ok();
@@ -72,7 +73,7 @@ pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) 
 
 /// Starts `work` on a new thread. The returned channel closes when `work` has ended or panicked.
 ///
-/// The thread is outside tokio's blocking thread pool, which launches need and the agent's exit waits for.
+/// The thread is outside tokio's blocking thread pool, so `work` delays neither launches nor the agent's exit.
 pub(crate) fn spawn_detached(
     name: &str,
     work: impl FnOnce() + Send + 'static,

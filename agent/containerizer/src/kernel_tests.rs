@@ -44,8 +44,8 @@ fn launcher() -> PathBuf {
             if let Some(cargo) = std::env::var_os("CARGO") {
                 let mut build = Command::new(cargo);
                 build.args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"]);
-                // `cargo test` has set variables that describe this crate. The build script of ring watches them, so
-                // this build and the next would both recompile ring and everything that depends on it.
+                // Remove the variables that `cargo test` has set for this crate. The build script of `ring` reruns when
+                // they change, so this build and the next would both recompile `ring` and its dependents.
                 for (name, _) in std::env::vars_os() {
                     let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
                     if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {

@@ -11,7 +11,7 @@ use crate::cgroups::ContainerCgroup;
 use crate::lifecycle::Mailboxes;
 use crate::{ContainerizerConfig, chain};
 
-/// Number of connection attempts. The pause doubles after each attempt, 0.3 s in total.
+/// Maximum number of connection attempts. The pause between attempts doubles each time, and all pauses add up to 0.3 s.
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
@@ -47,7 +47,8 @@ impl LauncherLink {
         LauncherLink { launcher, port_reservation, mailboxes, current: Mutex::new(None) }
     }
 
-    /// Returns the client. Without a connection, blocks for milliseconds to connect to, start or upgrade the launcher.
+    /// Returns the client. If there is no connection, connects first, and starts or upgrades the launcher if necessary.
+    /// Connecting blocks for milliseconds.
     pub(crate) fn client(&self) -> Result<Arc<LauncherClient>, SpawnError> {
         let mut current = lock(&self.current);
         if let Some(connection) = &*current

@@ -70,8 +70,8 @@ pub(crate) struct ContainerTask {
     /// left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
-    /// Snapshot of the counters of forks that a process limit refused. Taken before the first health probe, and again
-    /// at each failed probe.
+    /// Counts of the forks that failed because of a process limit. The counts are read before the first health probe,
+    /// and again at each failed probe.
     refused_forks: Arc<RefusedForks>,
     /// True once this run of the agent has started a probe of the health check.
     has_probed_health: bool,
@@ -239,8 +239,8 @@ impl ContainerTask {
         let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
         let principal = self.container().map(|of| of.principal.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
-        // Linking volumes waits for as long as the executor keeps its sandbox locked. Limit these threads like those of
-        // launches.
+        // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An update with volumes
+        // therefore counts towards the same concurrency limits as a launch.
         let permits = || async {
             if has_volumes {
                 Some(limits.acquire(&framework, &principal, true).await)

@@ -29,7 +29,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Returns the namespaces that the process does not share with the agent. All are `false` if the process has ended.
+    /// Returns the namespaces that the process does not share with the agent. All fields of the result are `false` if
+    /// the process has ended.
     pub(crate) fn namespaces(self) -> Namespaces {
         let is_private = |name| {
             let agent = fs::read_link(format!("/proc/self/ns/{name}")).ok();

@@ -59,8 +59,8 @@ pub(crate) struct WritableLayer {
 pub(crate) struct Provisioner {
     images: Images,
     directory: PathBuf,
-    /// Containers that may have a directory of writable layers, or images that are protected from garbage collection.
-    /// Other containers need no cleanup.
+    /// Containers that may need cleanup, because they may have a directory of writable layers or may protect images
+    /// from garbage collection.
     containers: Mutex<BTreeSet<ContainerId>>,
     has_mount_points: AtomicBool,
 }

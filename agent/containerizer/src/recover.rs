@@ -21,7 +21,7 @@ use crate::process::recorded_ending;
 use crate::shared::Shared;
 use crate::{Container, Process, StartError, chain};
 
-/// Number of times that the launcher may die during one recovery before the recovery fails.
+/// Maximum number of retries if the launcher dies while the recovery asks it for its list of containers.
 const LAUNCHERS_LOST: u32 = 3;
 
 /// A container that the agent's previous run left behind.

@@ -106,7 +106,7 @@ struct Removals {
     to_sync: BTreeSet<PathBuf>,
     /// The directories for destroyed volumes.
     to_empty: BTreeSet<PathBuf>,
-    /// The names that the moves have not tried yet.
+    /// Numbers that have not been tried yet as names for volumes in `volumes/.removed`.
     names: RangeFrom<u64>,
 }
 
@@ -117,7 +117,8 @@ impl Default for Removals {
 }
 
 impl Removals {
-    /// Frees the path of a volume, and records the remaining work.
+    /// Moves a volume to `volumes/.removed`, or deletes it in place if the move fails. Records the directories that
+    /// must still be synced or emptied.
     fn add(&mut self, place: VolumeLocation) -> Result<(), VolumeError> {
         let parent = place.path.parent().map(Path::to_path_buf);
         match move_away(&place, &mut self.names) {

@@ -27,8 +27,8 @@ pub(crate) fn role_of(resources: &[v1::Resource]) -> &str {
 const EXECUTOR: u32 = 5;
 const FRAMEWORK_ID: u32 = 8;
 
-/// Adds the framework id to the executor of an encoded task, as Mesos' master does. The id is appended to the original bytes,
-/// because protobuf merges repeated occurrences of a message field.
+/// Adds the framework id to the executor of an encoded task, as Mesos' master does. Appends a second `executor` field
+/// with only the id to the original bytes. A protobuf decoder merges the two `executor` fields.
 pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &FrameworkId) -> Bytes {
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;

@@ -226,8 +226,8 @@ struct CommandStart {
 }
 
 impl CommandStart {
-    /// Returns the time on the monotonic clock that is `seconds` after the command's start, or the current time if that
-    /// is later.
+    /// Returns the time on the monotonic clock that is `seconds` after the command's start. If that time has already
+    /// passed, returns the current time.
     fn plus(self, seconds: f64) -> u64 {
         self.now.plus(seconds_of(seconds).saturating_sub(self.elapsed))
     }

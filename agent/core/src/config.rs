@@ -34,7 +34,8 @@ pub struct Config {
     pub backoff: Backoff,
     /// Configuration changes that are allowed after the agent has joined the cluster.
     pub reconfiguration_policy: ReconfigurationPolicy,
-    /// The agent listens on any free port (`--port=0`), so a different port is not a reconfiguration.
+    /// True if the agent listens on any free port (`--port=0`). A different port after a restart then does not count as
+    /// a configuration change.
     pub any_port: bool,
 }
 

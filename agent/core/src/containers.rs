@@ -168,7 +168,7 @@ impl Core {
             self.orphans.remove(id, &mut self.output);
             return self.register_if_ready();
         }
-        // The container sends no events after `Destroyed`, so end its task or executor now if that is still live.
+        // The container sends no events after `Destroyed`. If its task or executor is still live, end it now.
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, CommandExit::Unknown);
         } else {

@@ -67,8 +67,8 @@ impl Core {
         }
         self.departure.begin_unregistering(None);
         self.unregister();
-        // End the membership here too, because `unregister` does nothing if no master is connected. The agent then
-        // leaves without telling the master.
+        // Delete the agent's id from the checkpoint here too, because `unregister` does nothing if no master is
+        // connected. The agent then leaves without telling the master.
         self.departure.end_membership(&mut self.identity, &mut self.output);
         let keys = self.tasks.keys_where(|_, _| true);
         let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();

@@ -64,8 +64,8 @@ impl Core {
         if !self.accept_position(id, &message) {
             return;
         }
-        // A CREATE passes through the queue even if the queue is empty, because the queue must know its dependencies to
-        // decide which later messages wait.
+        // A CREATE passes through the queue even if the queue is empty. The queue needs the dependencies of the CREATE
+        // to decide which later messages must wait.
         if is_create(&message) || self.operations.is_creating_volumes() {
             self.overtake_or_defer(now, id, message);
         } else {
@@ -146,8 +146,9 @@ impl Core {
         }
     }
 
-    /// Returns `false` for a launch or an operation that is a duplicate, or whose term is not the term of the connected
-    /// master. Closes the link in the latter case. Positions are checked on arrival, because only then are they in order.
+    /// Returns `false` for a duplicate launch or operation. If its term is not the term of the connected master, closes
+    /// the link and returns `false` too. Positions are checked on arrival, because deferring can reorder messages
+    /// later.
     fn accept_position(&mut self, link: LinkId, message: &MasterToAgent) -> bool {
         let Some(position) = position_of(message) else { return true };
         let (subject, repeated) = if is_operation(message) {

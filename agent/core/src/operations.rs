@@ -81,8 +81,9 @@ impl Core {
                 format!("the operation cannot be applied to the agent's resources: {error}");
             (OperationState::OperationDropped, message)
         })?;
-        // The master checks this too, but assumes that its earlier DESTROY operations succeed. Creating a volume again
-        // would list its directory, which a task can keep locked for hours.
+        // Reject a volume that already exists. The master checks this too, but assumes that its earlier DESTROY
+        // operations succeed. Creating the volume again would read its directory, which a task can keep locked for
+        // hours.
         if let ResourceOperation::Create { volumes } = &operation
             && let Some((id, role)) = taken_key(self.operations.total(), volumes)
         {
@@ -157,7 +158,7 @@ fn volume_key(resource: &Resource) -> Option<(&str, &str)> {
     Some((resource.persistence_id()?, resource.reservation_role()?))
 }
 
-/// Returns the first [key](volume_key) of `volumes` that a volume in `total` has too.
+/// Returns the [key](volume_key) of the first volume in `volumes` whose key is already used in `total`.
 fn taken_key<'a>(total: &'a Resources, volumes: &'a Resources) -> Option<(&'a str, &'a str)> {
     let taken: BTreeSet<_> = total.iter().filter_map(volume_key).collect();
     volumes.iter().filter_map(volume_key).find(|key| taken.contains(key))

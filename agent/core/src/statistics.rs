@@ -21,8 +21,8 @@ pub struct Statistics {
     /// but its end counts in `executors_ended`.
     pub executors_launched: u64,
     pub executors_ended: u64,
-    /// Messages between frameworks and executors in both directions: forwarded, or dropped because the receiver was
-    /// disconnected.
+    /// Messages between frameworks and executors, in both directions. A message is valid if it was forwarded, and
+    /// invalid if it was dropped because the receiver could not be reached.
     pub messages_valid: u64,
     pub messages_invalid: u64,
     /// Updates from executors. An update is invalid if it is malformed or names an unknown task.

@@ -118,7 +118,8 @@ impl Core {
     pub(crate) fn acknowledge(&mut self, now: Now, message: Acknowledge) {
         let key: TaskKey = (message.framework_id.into(), message.task_id.into());
         if !self.tasks.contains(&key) {
-            // The framework acknowledged an update that the agent did not store. As below, it may now reuse the id.
+            // The framework acknowledged an update that the agent did not store, and may now reuse the task id. Discard
+            // deferred kills of the old task, for the same reason as in the `Closed` case below.
             self.link.discard_deferred_kills(&key);
         }
         let mut changes = Vec::new();
@@ -140,8 +141,9 @@ impl Core {
                 self.report_postponed_check(now, &key);
             }
             AcknowledgeOutcome::Closed => {
-                // The acknowledgement may have overtaken a kill. The agent would answer that kill with TASK_DROPPED,
-                // and the master would apply the answer to a new task that reuses the id.
+                // The acknowledgement may have overtaken a deferred kill, so discard such kills. Otherwise the agent
+                // would answer the kill with TASK_DROPPED, and the master would apply that answer to a new task that
+                // reuses the id.
                 self.link.discard_deferred_kills(&key);
                 self.forget_task(&key);
             }

@@ -77,7 +77,7 @@ impl Image {
     /// An empty user is root, and `root` exists in every image.
     ///
     /// # Errors
-    /// Fails if the image lacks a name, or if a number is not a valid id.
+    /// Fails if a user or group name is not in the image's files, or if a number is not a valid id.
     pub fn resolve_user(&self, spec: &str) -> Result<ImageUser, UserError> {
         self.content.accounts.resolve(spec)
     }
@@ -85,7 +85,7 @@ impl Image {
     /// Resolves group names or ids in the image's `group` file, without I/O.
     ///
     /// # Errors
-    /// Fails if the image lacks a name, or if a number is not a valid id.
+    /// Fails if a group name is not in the image's `group` file, or if a number is not a valid id.
     pub fn resolve_groups(&self, groups: &[String]) -> Result<Vec<u32>, UserError> {
         self.content.accounts.resolve_groups(groups)
     }

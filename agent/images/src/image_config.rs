@@ -122,9 +122,10 @@ impl ImageConfig {
 
 /// Computes the ChainID of each layer: a digest of the layer and all layers below it.
 ///
-/// Unlike in the OCI image specification, the bottom layer's diff ID is hashed too. Otherwise an attacker could
-/// declare the ChainID of another tenant's stack of layers as the diff ID of a bottom layer. A blob that contains
-/// only two digests would match that diff ID, and give the attacker access to the stack.
+/// Unlike in the OCI image specification, the bottom layer's diff ID is hashed too. Otherwise an attacker could declare
+/// the ChainID of another tenant's stack of layers as the diff ID of a bottom layer. An OCI ChainID is the hash of a
+/// text of two digests, so a blob with just that text would match the diff ID and give the attacker access to the
+/// stack.
 fn chain(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
     let mut chain_id = Digest::MIN;
     let link = |diff_id| {

@@ -75,8 +75,8 @@ impl Images {
         self.0.budgets.charge(owner, image)
     }
 
-    /// Protects `images` from garbage collection with a persistent lease of `holder`, such as a container id.
-    /// Replaces any earlier lease of that holder.
+    /// Protects `images` from garbage collection with a persistent lease. `holder` names the lease's owner, for example
+    /// by a container id. Replaces any earlier lease of that holder.
     ///
     /// The lease survives `kill -9`. A power loss may lose the lease, but also ends the containers that need it.
     ///

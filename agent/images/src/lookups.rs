@@ -10,12 +10,13 @@ use tokio::sync::Semaphore;
 
 use crate::sync::{WeakMap, blocking, with_permit};
 
-/// Maximum number of requests of one principal that wait for a response or have left a lookup behind. The value is
-/// twice the number of fetches that a principal may run, so only cancelled requests can make a request wait.
+/// Maximum number of concurrent requests per principal. A request counts while it waits for a response, and a cancelled
+/// request counts until its lookup ends. The limit is twice the number of fetches that a principal may run, so only
+/// cancelled requests can cause a principal to reach it.
 const REQUESTS_PER_PRINCIPAL: usize = 64;
 
-/// The system's resolver for host names. A lookup holds the permit of the enclosing image pull, or of the enclosing
-/// [`LookupLimits::run`], until its thread is free again.
+/// The system's resolver for host names. The image pull or [`LookupLimits::run`] call that starts a lookup counts
+/// against its concurrency limit until the lookup ends, even if the pull or call is cancelled.
 pub struct NameResolver;
 
 impl Resolve for NameResolver {

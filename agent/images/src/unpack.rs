@@ -62,11 +62,11 @@ pub fn unpack(
     unpack_guarded(archive, target, lower, limits, &mut |_| Ok(()))
 }
 
-/// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write before making it. An
-/// error of `reserve` stops the work.
+/// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write before making it.
+/// Unpacking stops if `reserve` returns an error.
 ///
-/// Counting the bytes of the archive would not be enough: a few bytes can copy a huge file of a lower layer, or create
-/// many parent directories.
+/// Counting the bytes of the archive would not be enough: a tiny entry can make the unpacker copy a huge file from a
+/// lower layer, or create many parent directories.
 pub(crate) fn unpack_guarded(
     archive: impl BufRead,
     target: &Path,

@@ -36,8 +36,8 @@ pub struct Command<'o> {
 }
 
 impl<'o> Command<'o> {
-    /// Runs `argv[1]` with arguments `argv[2..]` in a new session, with its output going into the pipes of `output`. Returns its
-    /// pid after the exec, or the errno of the exec.
+    /// Runs the program `argv[1]` with the arguments `argv[2..]` in a new session, and redirects its output to
+    /// `output`. Returns the child's pid once the exec has succeeded, or the errno if vfork or exec failed.
     ///
     /// # Safety
     /// Both arrays hold C strings and end with a null pointer; `argv` has at least three elements and may be
@@ -149,10 +149,10 @@ unsafe fn variable(environment: *const *const u8, name: &[u8]) -> Option<&'stati
 }
 
 /// # Safety
-/// A C string that is never freed.
+/// `text` must point to a C string that stays valid and unchanged while the returned slice is in use.
 pub unsafe fn bytes(text: *const u8) -> &'static [u8] {
     let mut length = 0;
-    // SAFETY: a C string on the initial stack, which is never unmapped.
+    // SAFETY: the caller guarantees that `text` is a valid C string. The loop stops at its NUL byte.
     unsafe {
         while text.add(length).read_volatile() != 0 {
             length += 1;

@@ -6,10 +6,11 @@
 //! even if the agent and the launcher are dead. Then init exits, which ends the pid namespace.
 //!
 //! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
-//! signals them and waits until all have exited. The agent kills the rest after the grace period.
+//! signals them and waits until all have exited. The agent kills any processes that remain after the grace period.
 //!
-//! Init runs as the task's user, but agent and launcher trust its reports, so the task must not be able to trace it.
-//! The launcher executes it from a file that the user cannot read, and init first makes itself non-dumpable.
+//! Init runs as the task's user, but the agent and the launcher trust its reports, so the task must not be able to
+//! trace it. To prevent tracing, the launcher executes init from a file that the user cannot read, and init makes
+//! itself non-dumpable as its first action.
 //!
 //! Under the name `mezzo-check` it supervises the command of a check instead; see `check`.
 //!
@@ -51,7 +52,7 @@ const EXIT_NOT_EXECUTED: i32 = 127;
 /// Called by `_start` with the address of the initial stack: argc, argv, 0, envp, 0.
 ///
 /// # Safety
-/// `stack` is what the kernel handed to a new process; called once.
+/// `stack` must be the initial stack pointer that the kernel gave this process. Call this function only once.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::forbid_tracing();
@@ -104,7 +105,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                 syscall::exit(EXIT_NOT_EXECUTED);
             }
             // Write the failure to the exit file too. If the launcher has died, the report on the status pipe is lost,
-            // and the exit file is the agent's only source.
+            // and the agent can learn of the failure only from the exit file.
             write_ending(record, EXIT_NOT_EXECUTED << 8);
             syscall::exit(EXIT_NOT_EXECUTED);
         }

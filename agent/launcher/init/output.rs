@@ -19,7 +19,8 @@ pub struct Output {
     /// Read ends of the pipes. An entry is negative once all writers have closed that pipe.
     readers: [i32; 2],
     writers: [i32; 2],
-    /// True if both writers are the slave of one pseudo-terminal. Only the first reader exists then.
+    /// True if a pseudo-terminal replaces the pipes. Both `writers` are then its slave side, `readers[0]` is its master
+    /// side, and `readers[1]` is unused.
     is_terminal: bool,
 }
 

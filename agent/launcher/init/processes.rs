@@ -18,7 +18,8 @@ pub fn last_id() -> Option<i32> {
 }
 
 /// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
-/// `group` whose pid is at most `last`, because they got the signal when it was sent to the group.
+/// `group` whose pid is at most `last`. The caller has already signalled that group, and `last` was the newest pid at
+/// that time, so those members have received the signal.
 pub fn signal_others(group: i32, last: i32, signal: i32) {
     let directory = syscall::open(c"/proc");
     if directory < 0 {

@@ -192,7 +192,7 @@ fn set_mask(mask: u64) {
     unsafe { call(number::RT_SIGPROCMASK, [SIG_SETMASK, mask as usize, 0, SIGNAL_SET_SIZE]) };
 }
 
-/// Dequeues any pending signal. The result is not positive if no signal is pending.
+/// Dequeues one pending signal and returns its number. Returns a negative errno if no signal is pending.
 pub fn pending_signal() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
@@ -223,7 +223,7 @@ pub struct PollFd {
 }
 
 impl PollFd {
-    /// Polls for input or end of file.
+    /// Creates an entry that makes `poll` wait for input or end of file on `fd`.
     pub fn new(fd: i32) -> PollFd {
         PollFd { fd, events: POLLIN, revents: 0 }
     }

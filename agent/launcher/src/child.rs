@@ -30,12 +30,12 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 /// Time after which the kernel kills a process that enters a container and has not executed `mezzo-init` yet.
 ///
 /// Until its exec, the process holds a copy of the launcher's memory, which is not charged to the task. The task can
-/// stop the process with SIGSTOP, and could otherwise accumulate one copy per check. Entering takes about a
-/// millisecond; the rest is a margin for tasks that are throttled by their CPU limit.
+/// stop the process with SIGSTOP, so without this timeout it could accumulate one copy per check. Entering takes about
+/// a millisecond; the timeout is much longer because a task's CPU limit may throttle the process.
 ///
-/// Two cases remain. A task that may mount a FUSE file system in its sandbox can delay the kill until the task ends. A
-/// task in the host's PID namespace can stop another task that is starting as the same user, and no timeout applies to
-/// that start.
+/// The timeout does not help in two cases. A task that may mount a FUSE file system in its sandbox can delay the kill
+/// until the task ends. A task in the host's PID namespace can send SIGSTOP to another task that is starting as the
+/// same user, and the start of a task has no such timeout.
 const ENTER_TIMEOUT_SECONDS: u16 = 5;
 
 /// Launcher state that every child needs.
@@ -213,8 +213,8 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
         // killer.
         set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
-        // Merge the variables only now, within the task's limits. A task can have more than 100,000 variables, and the
-        // launcher's only thread must not spend its time on them for each check.
+        // Merge the environment variables here, where the task's cgroup limits apply. A task can have more than 100,000
+        // variables, and the launcher's only thread must not spend its time on them for each check.
         let inherited;
         let base: &[u8] = match &plan.base_environment {
             BaseEnvironment::Empty => &[],
@@ -258,8 +258,8 @@ fn run_in_namespaces(
     child_context: &ChildContext,
 ) -> i32 {
     let prepared = || {
-        // Start a new timer, because a fork inherits no timers. Do so first: the task can signal this process as soon
-        // as it has the task's user or user namespace.
+        // Start the kill timer again, because a fork inherits no timers. Do so first: once this process has switched to
+        // the task's user or user namespace, the task can stop it with SIGSTOP.
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS)
             .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))?;
         limit(child_context)?;

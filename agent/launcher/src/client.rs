@@ -163,7 +163,7 @@ impl LauncherClient {
         self.simple(Call::Forget(container_call(container, 0)))
     }
 
-    /// Sends a signal to the container's first process, which passes all but SIGKILL and SIGSTOP on
+    /// Sends a signal to the container's first process. That process forwards every signal except SIGKILL and SIGSTOP
     /// to the command's process group.
     pub fn signal(&self, container: &str, signal: i32) -> Outcome<()> {
         self.simple(Call::Signal(container_call(container, signal)))
@@ -189,7 +189,7 @@ impl LauncherClient {
         wait(|callback| self.request(call, &[program], PendingCall::Done(callback))).map(|_| ())
     }
 
-    /// Makes the launcher keep `socket` open until the launcher exits or this call passes another socket. This stops
+    /// Makes the launcher keep `socket` open until the launcher exits or a later call replaces the socket. This stops
     /// other processes from taking the agent's port while the agent is down.
     pub fn hold_port(&self, socket: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::HoldPort(Empty {});

@@ -2,7 +2,7 @@
 //!
 //! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it
 //! from the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
-//! container's processes, because a task may change them. The agent keeps a copy in a file, but without the
+//! container's processes, because a task may change their settings. The agent keeps a copy in a file, but without the
 //! environment, which may contain secrets.
 
 use mezzo_agent_container::{ProcessSpec, ResourceLimit};
@@ -30,8 +30,9 @@ pub struct CommandContext {
     /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
-    /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may clear it to save memory.
-    /// A command that runs with the launcher's copy then inherits the environment of the container's first process.
+    /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may clear this field in its
+    /// stored context to save memory. Checks that use the stored context then inherit the environment of the
+    /// container's first process.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]

@@ -1,4 +1,5 @@
-//! The file that holds a container's [`CommandContext`], for checks that the launcher has no context for.
+//! The file that holds a container's [`CommandContext`]. The agent uses the file to run a check if the launcher has not
+//! stored the context.
 //!
 //! The context is not part of the exit file, because a process of the container maps that file for writing.
 

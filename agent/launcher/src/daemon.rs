@@ -237,7 +237,8 @@ fn detach(log: Option<File>, foreground: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Raises the open file limit, as each container needs a descriptor. Returns the original limits for the containers.
+/// Raises the open file limit, because the launcher holds a descriptor for each container. Returns the original soft
+/// and hard limits, which the containers get.
 fn raise_open_files() -> io::Result<(u64, u64)> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;

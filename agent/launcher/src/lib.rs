@@ -1,4 +1,4 @@
-//! The launcher: the parent of all containers, which keeps running while the agent is down.
+//! The launcher is the parent process of all containers. It keeps running while the agent is down.
 //!
 //! ```text
 //!  agent ──SOCK_SEQPACKET──▶ mezzo-launcher ──fork──▶ mezzo-init ──vfork──▶ command
@@ -10,9 +10,9 @@
 //! Containers with the default capabilities and seccomp filter are forked by `mezzo-zygote`, which has both installed
 //! already. The launcher is still their parent.
 //!
-//! One launcher serves one work directory during one boot. It is small, has one thread, and gets
-//! numeric ids and open descriptors only: it never asks a name service, and leaves paths on the file systems
-//! of users to its children, so that nothing which hangs there can stop it from reaping.
+//! One launcher serves one work directory during one boot. It is small and has one thread, which must stay free to reap
+//! containers. So the launcher never queries a name service or opens a path on a user's file system, because both can
+//! hang. The agent sends numeric ids and open descriptors instead, and only the launcher's children open such paths.
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`EnterSpec`], [`CheckReport`]: runs the command of a check in a container;

@@ -154,8 +154,8 @@ fn open_path(path: &Path, resolve: ResolveFlag) -> Result<OwnedFd, Errno> {
 
 /// Opens a path in the container, and creates it and its parents if necessary.
 ///
-/// Symbolic links are followed only in an absolute path. They cannot lead out of the container, because this process
-/// already has the container's root directory.
+/// Symbolic links are followed only if `path` is absolute. They cannot lead out of the container, because this process
+/// has already switched to the container's root directory.
 pub(crate) fn open_or_create(
     path: &Path,
     is_directory: bool,

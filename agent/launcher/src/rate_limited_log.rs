@@ -26,7 +26,8 @@ impl RateLimitedLog {
         }
     }
 
-    /// Returns the number of suppressed lines if a line may be written now.
+    /// Returns `None` if a line must be suppressed at `now`. Otherwise returns the number of lines suppressed since the
+    /// last written line.
     fn admit(&mut self, now: Instant) -> Option<u64> {
         if self.last.is_some_and(|last| now.saturating_duration_since(last) < PAUSE) {
             self.suppressed += 1;

@@ -50,7 +50,8 @@ pub(crate) use upgrade::roll_back;
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
 
-/// Maximum number of containers in one packet of a `List` reply. An id has at most 255 bytes, so this many fit.
+/// Maximum number of containers in one packet of a `List` reply. Their records always fit into a packet, because a
+/// container id has at most 255 bytes.
 const LISTING_PART: usize = 64;
 
 /// Maximum length of a refusal message in bytes.

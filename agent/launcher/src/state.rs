@@ -1,7 +1,7 @@
 //! State that is passed across exec during an upgrade. It is stored in a memfd and refers to descriptors by number.
 //!
-//! Fields are only added. Increase the format if a binary that ignores a new field would lose information. `--formats`
-//! prints the formats that a binary can read.
+//! Fields may be added, but never changed or removed. Increase `FORMAT` if an older binary would lose information by
+//! ignoring a new field. `mezzo-launcher --formats` prints the formats that a binary can read.
 
 use std::fs::File;
 use std::io;

@@ -25,8 +25,8 @@ pub const MAX_ENDED: usize = 4_096;
 /// container's first process.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
 
-/// Maximum size in bytes of a command context that is still stored once [`MAX_CONTEXTS`] is reached, not counting its
-/// environment and seccomp filter. For a larger context, the agent must send the settings with each health check.
+/// Size limit in bytes for each new command context once [`MAX_CONTEXTS`] is reached. The environment and the seccomp
+/// filter do not count. A larger context is not stored, so the agent must send it with each health check.
 const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.

@@ -1,14 +1,16 @@
 //! The protobuf messages between agent and launcher. During an upgrade a new agent talks to an old launcher,
 //! so fields may be added but never changed or removed.
 //!
-//! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File descriptors travel
-//! beside a request; [`LaunchFiles`](crate::LaunchFiles) has their order for a launch.
+//! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File
+//! descriptors are sent with a request as ancillary data. [`LaunchFiles`](crate::LaunchFiles) defines their order for a
+//! launch.
 
 use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 
 use crate::features::Features;
 
-/// Number of descriptors that precede the cgroups in an `EnterSpec` request: the process to join, stdin, the report socket.
+/// Number of descriptors that precede the `cgroup.procs` descriptors in an `EnterSpec` request: the pidfd of the
+/// process to join, stdin and the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
 
 /// Maximum number of cgroups that a container joins. With cgroup v1 it joins one for each controller, and there are

@@ -1,4 +1,4 @@
-//! The zygote: a process with the default capabilities and seccomp filter, which the containers that it forks inherit.
+//! The zygote: a process that has the default capabilities and seccomp filter. It forks containers, which inherit both.
 //!
 //! Installing a seccomp filter takes as long as setting up all mounts of a container, while inheriting it is free. The
 //! launcher cannot install the filter on itself, because some containers need a different filter or no filter.

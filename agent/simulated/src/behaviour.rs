@@ -46,7 +46,7 @@ impl CommandBehaviour {
         plan
     }
 
-    /// Adds one simple command to the plan. Returns whether the shell would go on to the next command.
+    /// Updates the run time and exit code for one simple command. Returns whether the shell would run the next command.
     fn step(&mut self, program: &str, argument: Option<&str>) -> bool {
         match (program, argument) {
             ("sleep", Some(seconds)) => {

@@ -30,8 +30,8 @@ static LISTS: HeavyWork = HeavyWork::new();
 
 /// Maximum length of the path of a listed directory. Every entry of the listing repeats the path.
 const LISTED_PATH_BYTES_MAX: usize = 4096;
-/// Maximum total size of the copies of the path in one listing. JSON can take six bytes for each of these bytes. The
-/// limit allows the largest listing for a path of 800 bytes.
+/// Maximum of the path's length times the number of entries in one listing. JSON escaping can make these bytes six
+/// times as large. With a path of 800 bytes, a listing can still have the maximum number of entries (20,000).
 const REPEATED_PATH_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
@@ -376,7 +376,8 @@ mod tests {
 
     const RUN: &str = "frameworks/f/executors/t/runs/c";
 
-    /// Frameworks that fill their memory budgets can grow `/state` to hundreds of megabytes. A copy would double that.
+    /// Frameworks that fill their memory budgets can grow `/state` to hundreds of megabytes. Copying the response would
+    /// double its memory use.
     #[tokio::test]
     async fn sends_json_without_copying_it() {
         let json = "[]".to_owned();

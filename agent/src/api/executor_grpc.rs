@@ -172,7 +172,8 @@ mod tests {
     use crate::event_loop::executors::{ExecutorHandle, Executors};
     use crate::view::View;
 
-    /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's side and the response's body.
+    /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's executor state, the stream's id
+    /// and the response body.
     async fn subscribed(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
         let (handle, mut messages) = ExecutorHandle::new();
         let context = Context { executors: handle, ..Context::idle(View::default()) };

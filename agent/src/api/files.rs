@@ -215,8 +215,9 @@ impl Files {
     /// Sandbox paths contain the agent id, so this looks under the current agent id first, and then under the ids that
     /// this agent had earlier.
     ///
-    /// A task can make this call block for hours, by keeping an old sandbox of the executor locked. The garbage
-    /// collector then waits for that sandbox while it holds the lock of the parent directory.
+    /// A task can make this call block for hours by keeping an old sandbox of the executor locked. The garbage
+    /// collector then waits for that sandbox while holding the lock of the parent directory, and this call needs the
+    /// same lock.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,

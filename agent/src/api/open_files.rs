@@ -1,8 +1,8 @@
 //! Limits the number of files that API callers have open.
 //!
 //! Reading or following a sandbox file keeps it open, and one connection can request a thousand files. The agent needs
-//! its descriptors for containers, so callers share an eighth of them. Once that share is used up, only principals that
-//! hold less than an equal share may open more files.
+//! its file descriptors for containers, so all callers together get an eighth of them. Once those are in use, a
+//! principal may open more files only if it holds less than an equal share of them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

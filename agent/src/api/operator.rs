@@ -293,7 +293,8 @@ mod tests {
         }
     }
 
-    /// Simulates an attack: a client never reads its large responses, so that the large calls of executors fail.
+    /// Simulates an attack: a client never reads its large responses. If they counted against the memory budget for
+    /// requests, the large calls of executors would fail.
     #[tokio::test]
     async fn unread_response_takes_no_memory_from_requests() {
         let view = View::default();

@@ -32,7 +32,7 @@ pub(super) async fn run_blocking<T: Send + 'static>(
 }
 
 /// Measures all containers that the caller may view, and passes the readings to `write`. Both steps run on a blocking
-/// thread, because the names of the tasks can have hundreds of megabytes in JSON.
+/// thread, because the task names can add up to hundreds of megabytes of JSON.
 async fn read<T: Send + 'static>(
     context: &Context,
     caller: &Caller,

@@ -30,11 +30,11 @@ const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
 /// Number of slots that one framework has in the queue of executor calls. A call takes one slot, and each update in a
-/// SUBSCRIBE takes another. The framework's further calls wait outside the queue, so the calls of other frameworks can
-/// pass them.
+/// SUBSCRIBE takes another. When a framework has no free slots, its calls wait outside the queue, so the calls of other
+/// frameworks can overtake them.
 const FRAMEWORK_SLOTS: usize = 64;
-/// Maximum memory of the queued calls of all frameworks together. A single framework may use half, the size of the
-/// largest call.
+/// Maximum memory of the queued calls of all frameworks together. A single framework may use half of this limit, which
+/// is enough for the largest allowed call.
 ///
 /// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
 /// `FrameworkBudget`).

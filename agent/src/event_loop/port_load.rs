@@ -27,7 +27,7 @@ impl PortLoad {
 
     /// Returns whether the port has turned away a connection since the previous call, or has a long queue now.
     pub(super) fn check_overload(&mut self) -> bool {
-        // The call fails only for a descriptor that is not a TCP socket.
+        // `listen_queue` fails only for a descriptor that is not a TCP socket.
         let queue = listen_queue(self.listener.as_fd()).unwrap_or_default();
         let losses = u64::from(queue.dropped) + self.limiter.refused() + self.limiter.displaced();
         std::mem::replace(&mut self.losses, losses) != losses || queue.waiting >= LONG_QUEUE
@@ -43,7 +43,8 @@ mod tests {
 
     use super::*;
 
-    /// Connects to a port that accepts nothing until the port is overloaded, at most `attempts` times.
+    /// Opens a port that never accepts connections, and connects to it until it is overloaded, at most `attempts`
+    /// times.
     fn flood(backlog: u32, attempts: u32) -> PortLoad {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("binds");

@@ -1,10 +1,10 @@
 //! Creates volumes outside the event loop.
 //!
-//! A creation lists the volume's directory. If that directory is left over from an earlier volume, a task can keep it
-//! locked for hours.
+//! Creating a volume lists its directory, which can block. If the directory is left over from an earlier volume, a task
+//! can keep the directory locked for hours.
 //!
-//! A creation that has timed out cannot be cancelled, so all later creations fail until it ends. It cannot race with
-//! the removal of its volumes either, because a volume can be destroyed only after a successful creation.
+//! A creation that has timed out cannot be cancelled, so all later creations fail until it ends. Although it keeps
+//! running, it cannot race with the removal of its volumes: only a successfully created volume can be destroyed.
 
 use std::future::pending;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum time that the core waits for a creation. It is long enough for the syncs of a slow disk. Without a limit, a
-/// CREATE could delay the kill of the task that blocks the creation forever.
+/// task could block a CREATE forever, and the request to kill that task would wait behind the CREATE.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs one creation at a time on a blocking thread.

@@ -18,7 +18,8 @@ use tokio::time::{Instant, timeout_at};
 use super::Action;
 
 /// Maximum time that actions wait for one batch of removals. It is long enough for the syncs of a slow disk. Without a
-/// limit, a CREATE that waits could delay the kill of the task that blocks the removal forever.
+/// limit, a task could block a removal forever: a CREATE would wait for the removal, and the request to kill the task
+/// would wait behind the CREATE.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The agent's volumes, with the removals that have not finished.
@@ -38,7 +39,7 @@ struct Job {
     deadline: Option<Instant>,
 }
 
-/// Removals that share their syncs.
+/// Removals that run together, so that each affected directory is synced to disk only once.
 #[derive(Debug, Default)]
 struct Batch {
     destroyed: Vec<Resources>,
@@ -57,8 +58,8 @@ impl Batch {
         let Action::Effect(effect) = action else { return false };
         match &**effect {
             Effect::MakeVolumes { volumes, .. } => self.conflicts_with(volumes),
-            // Recovery repeats a removal only until the update of its DESTROY is acknowledged. The updates of other
-            // operations wait too, so that all updates stay in order.
+            // The status update of a DESTROY must wait for the removal: once the update is acknowledged, a restarted
+            // agent no longer repeats the removal. The updates of other operations wait too, to stay in order.
             Effect::Send { message, .. } => {
                 !self.destroyed.is_empty() && matches!(message.message, Some(OperationUpdate(_)))
             }

@@ -107,8 +107,8 @@ const UNREPORTED: Name = name!("unreported_denials");
 
 const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");
 
-/// Number of adjacent eBPF histogram buckets that are merged into one Prometheus bucket. Merging two halves the number
-/// of time series. Each Prometheus bucket's upper bound is then four times the previous bound.
+/// Number of adjacent eBPF histogram buckets that are merged into one Prometheus bucket. Merging them in pairs saves
+/// half of the time series. Each Prometheus bucket's upper bound is then four times the previous bound.
 const BUCKETS_IN_ONE: usize = 2;
 
 /// Adds the metrics of the features that are on.

@@ -30,7 +30,7 @@ pub enum PrivilegesError {
 }
 
 /// Permanently drops the privileges that neither the agent nor its children need. Call it before starting threads,
-/// which would keep their privileges. Does nothing unless run as root.
+/// because existing threads keep their privileges. Does nothing unless run as root.
 ///
 /// # Errors
 /// Fails if the kernel or libseccomp rejects the change.

@@ -55,7 +55,8 @@ impl View {
         let user = self.read().user_of(framework, executor, container);
         let checked = match &user {
             Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
-            // The executor was evicted from the history, which any framework can cause. It may have run as any user.
+            // The executor's user is unknown, so require access to the sandboxes of all users. Any framework can cause
+            // this case by pushing the executor out of the history.
             None => caller.check_all(Action::AccessSandboxes),
         };
         checked.inspect_err(|denied| {
@@ -87,8 +88,8 @@ impl State {
         self.sandbox_user(entry)
     }
 
-    /// Returns the user of a task's sandbox. Unlike [`Self::user_of`], this does not search the tasks, so a request may
-    /// call it for every task.
+    /// Returns the user of a task's sandbox. Unlike [`Self::user_of`], this does not search the tasks, so it is cheap
+    /// enough to call for every task.
     fn sandbox_user(&self, entry: &Entry) -> Option<String> {
         let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
         let command = match executor_id {

@@ -231,8 +231,8 @@ impl BpfMap {
                 map: self.fd.as_raw_fd() as u32,
                 ..Batch::default()
             };
-            // SAFETY: the kernel writes at most `count` keys and values, for which there is room, and a position of at
-            // most 64 bytes.
+            // SAFETY: the kernel writes at most `count` keys and values, which fit into `keys` and `values`. It also
+            // writes a cursor of at most 64 bytes, which fits into `next`.
             let outcome = unsafe { bpf(MAP_LOOKUP_BATCH, &mut attributes) };
             let ended = match outcome {
                 Ok(_) => false,

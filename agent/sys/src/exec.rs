@@ -56,7 +56,7 @@ fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     Ok(unsafe { std::os::fd::FromRawFd::from_raw_fd(number) })
 }
 
-/// Makes `number` a copy of `source` that survives exec.
+/// Duplicates `source` to the descriptor `number`. The copy stays open across exec.
 fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
     // SAFETY: `dup2` closes whatever descriptor had this number. The code that owns that descriptor never runs again:
     // `execute` does not return, and uses only duplicates with higher numbers.

@@ -21,9 +21,10 @@ pub struct FileAccess<'a> {
 
 /// Runs `work` on a new thread that has exactly this user's access to files, and returns its result.
 ///
-/// The thread drops all capabilities, except that root keeps those that open every file. Credentials belong to a
-/// thread, so the rest of the process is not affected. The thread ends after `work`, so no other code runs with these
-/// credentials. Its real user id stays the caller's, so the user's own processes cannot send signals to the thread.
+/// The thread drops all capabilities, but keeps `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH` if `user` is root.
+/// Credentials belong to a thread, so the rest of the process is not affected. The thread ends after `work`, so no
+/// other code runs with these credentials. The thread keeps the caller's real user id, so the user's own processes
+/// cannot send signals to it.
 ///
 /// The caller must be root, or this fails with `EPERM`.
 pub fn with_file_access<T: Send>(

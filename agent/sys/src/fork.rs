@@ -38,7 +38,7 @@ impl KeptFds {
     }
 }
 
-/// The parent of the new process, which gets SIGCHLD and reaps it.
+/// Selects the parent of the new process. The parent gets SIGCHLD when that process exits, and must reap it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
     This,

@@ -1,4 +1,4 @@
-//! A time limit for a forked process that the kernel enforces.
+//! A kernel-enforced time limit for a forked process.
 
 use std::io;
 use std::ptr::null_mut;
@@ -7,7 +7,7 @@ use nix::errno::Errno;
 
 /// Makes the kernel send SIGKILL to this process after `seconds`, unless the process has called exec by then.
 ///
-/// The POSIX timer behind this also fires if the process is stopped or has changed its user. Exec deletes the timer,
+/// Uses a POSIX timer, which fires even if the process is suspended or has changed its user. Exec deletes the timer,
 /// and children do not inherit it.
 pub fn kill_unless_exec_within(seconds: u16) -> io::Result<()> {
     // SAFETY: both C structures hold only integers and raw pointers, for which zero is valid.

@@ -6,23 +6,23 @@
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
 //! - [`default_signals`], [`ignore_signal`]: signal dispositions;
-//! - [`reap`]: ended children with their raw wait status;
-//! - [`PidFd`], [`start_time`], [`boot_id`]: naming a process so that a reused pid is not mistaken for it;
-//! - [`monotonic`]: the clock that the kernel's events are timed by;
-//! - [`executable_memfd`], [`sealed_memfd`]: programs and messages in memory;
-//! - [`limit_open_files`]: a limit for a program that is about to be started;
+//! - [`reap`]: reaping an exited child and getting its raw wait status;
+//! - [`PidFd`], [`start_time`], [`boot_id`]: identifying a process even if its pid is reused;
+//! - [`monotonic`]: the clock that eBPF programs use for timestamps;
+//! - [`executable_memfd`], [`sealed_memfd`]: sealed in-memory files that hold a program or data;
+//! - [`limit_open_files`]: the open file limit of a child process;
 //! - [`send_packet`], [`receive_packet`]: packets with descriptors over a unix socket;
 //! - [`BpfMap`], [`bpf_link_cgroup`], [`bpf_pin`]: maps, links and pins of eBPF programs;
 //! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
 //! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
-//! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits by their numbers;
-//! - [`bring_loopback_up`]: the only interface of a new network namespace;
+//! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits, identified by their `RLIMIT_…` numbers;
+//! - [`bring_loopback_up`]: activating the loopback interface of a new network namespace;
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
 //! - [`with_file_access`]: files opened with the permissions of another user;
-//! - [`free_memory_last`]: a process's sockets are closed before its memory is freed;
+//! - [`free_memory_last`]: making a dying process close its sockets before its memory is freed;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
 //!
 //! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is

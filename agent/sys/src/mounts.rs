@@ -127,8 +127,8 @@ pub fn allow_writing(mount: BorrowedFd<'_>) -> io::Result<()> {
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, attributes)
 }
 
-/// Makes a detached mount from [`copy_mount`] id-mapped: a file that id N owns on disk belongs to id N inside
-/// `user_namespace`. Fails with `EINVAL` if the file system does not support id-mapped mounts.
+/// Makes a detached mount from [`copy_mount`] id-mapped: if a file's owner on disk is id N, its owner is also id N
+/// inside `user_namespace`. Fails with `EINVAL` if the file system does not support id-mapped mounts.
 pub fn map_ids(mount: BorrowedFd<'_>, user_namespace: BorrowedFd<'_>) -> io::Result<()> {
     let userns_fd = u64::from(user_namespace.as_raw_fd().unsigned_abs());
     let attributes = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };

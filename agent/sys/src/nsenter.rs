@@ -7,7 +7,7 @@ use nix::sched::CloneFlags;
 
 use crate::fork::{KeptFds, Parent, check_threads, copy_process};
 
-/// The namespaces to enter. If the container shares one of them with the caller, entering that one has no effect.
+/// The namespaces to enter. Entering a namespace that the caller already shares with the target has no effect.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWIPC

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use nix::sys::resource::{Resource, setrlimit};
 
-/// Starts the program with this soft and hard limit of open files instead of the caller's.
+/// Configures `command` to run with these soft and hard limits on open files, instead of inheriting the caller's.
 pub fn limit_open_files(command: &mut Command, soft: u64, hard: u64) {
     // SAFETY: the closure runs between fork and exec, and only makes one system call with copies of two integers.
     unsafe {

@@ -16,8 +16,8 @@ const SIGNAL_SET_SIZE: usize = 8;
 /// ignore SIGPIPE.
 pub fn default_signals() {
     for signal in 1..=LAST_SIGNAL {
-        // JUSTIFICATION: libc refuses to change the two signals that it uses itself, but a parent may have left them
-        // ignored.
+        // JUSTIFICATION: libc's wrapper refuses to change the two signals that libc uses itself. They must be reset
+        // too, because a parent may have set them to be ignored.
         // SAFETY: the default disposition runs no code of this program, and the kernel only reads the struct. The calls
         // for SIGKILL and SIGSTOP fail harmlessly, because those signals cannot be changed.
         unsafe {

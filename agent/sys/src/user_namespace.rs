@@ -22,7 +22,7 @@ struct Stack([u8; 16 << 10]);
 ///
 /// A process that creates a user namespace also enters it, so a temporary child creates the namespace. The child exits
 /// at once; its namespace can be configured and opened until the child is reaped. The child shares the caller's memory,
-/// so the cost does not depend on the size of the caller.
+/// so the cost does not depend on how much memory the caller uses.
 pub fn create_user_namespace(owner: u32, first_id: u32, count: u32) -> io::Result<OwnedFd> {
     let child = exited_child(owner)?;
     let opened = configure(child, &format!("0 {first_id} {count}"));

@@ -8,8 +8,9 @@ use mezzo_agent_accounting::{Accounting, Grant, PortPolicy, clear_offered_ports}
 
 use crate::rig::{Rig, Task, ports, python};
 
-/// Python helpers. `fate` waits until the kernel has dropped a packet for a socket, which `SO_MEMINFO` (55) tells, or
-/// until that socket (or `ready`) is readable. `reach` sends a connection request or a datagram to a socket.
+/// Python helpers. `fate(s)` waits for a packet. It returns 'received' once `s` (or `ready`, if given) is readable, and
+/// 'dropped' once `SO_MEMINFO` (55) shows a drop on `s`. `reach(s)` sends a connection request or a datagram to `s`,
+/// and returns `fate(s)`.
 const HELPERS: &str = "import select, socket, struct, sys\n\
     TCP, UDP, HOST = socket.SOCK_STREAM, socket.SOCK_DGRAM, '127.0.0.1'\n\
     def bound(kind, port):\n\
@@ -37,8 +38,8 @@ fn holding(ranges: &[(u16, u16)]) -> Grant {
     ports(PortPolicy::Enforce, true, ranges)
 }
 
-/// Runs the Python code `before` in the task `maker`, calls `change`, and returns the output of the code `after`.
-/// Before `change`, the process moves to the task `holder`. For its sockets, that is the same as being passed.
+/// Runs the Python code `before` in the task `maker`, then moves the process to the task `holder`. The move simulates
+/// passing the process's sockets to `holder`. Then calls `change`, runs the code `after`, and returns its output.
 fn keep(maker: &Task, before: &str, holder: &Task, change: impl FnOnce(), after: &str) -> String {
     let program = format!(
         "{HELPERS}{before}\n\
@@ -72,7 +73,7 @@ fn sockets_of_an_ended_task_receive_nothing_new() {
     let maker = rig.granted(&accounting, "maker", &holding(&[(31900, 31901)]));
     let holder = rig.granted(&accounting, "holder", &holding(&[]));
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
-    // The holder also tries to open a connection from one of the ports.
+    // The task `holder` also tries to open a connection from port 31901, which belonged to the ended task.
     let after = "print(reach(tcp), reach(udp))\n\
         peer = listener(0); idle.setblocking(False); idle.connect_ex(peer.getsockname())\n\
         print(fate(idle, ready=peer))";
@@ -133,7 +134,7 @@ fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
         task.python(&format!("{HELPERS}print(reach(listener({port})), reach(bound(UDP, {port})))"))
     };
     assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
-    // Simulate a restart with `--ebpf=off`, then with `enforce`, then with another policy.
+    // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and with another policy.
     clear_offered_ports(&rig.options().pins).expect("clears");
     assert_eq!(reach(31930), "received received");
     drop(open(&rig, 31930..=31930));

@@ -376,8 +376,9 @@ impl Shared {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stops the programs of the agent's previous run from dropping traffic at offered ports, unless this agent enforces
-    /// ports too. Without accounting, new containers get no map entries, so those programs would treat them as ended.
+    /// Stops the eBPF programs of the agent's previous run from dropping traffic at offered ports. If this agent runs
+    /// without accounting, new containers get no map entries, so those programs would treat the containers as ended.
+    /// Does nothing if this agent enforces ports too.
     pub(super) fn clear_offered_ports(&self) {
         if let Some(settings) = &self.settings
             && settings.offered_ports.is_empty()

@@ -27,8 +27,8 @@ pub(super) fn is_protected(options: &AccountsOptions) -> bool {
         && is_own_directory(&options.agents())
 }
 
-/// Creates the directory if it is missing. If another user could have made the existing entry, renames that entry
-/// without following or entering it.
+/// Creates the directory for the pins of all agents if it is missing. If another user could control an existing entry
+/// with that name, renames the entry without following or entering it, and creates a new directory.
 pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     let (bpffs, agents) = (&options.bpffs, options.agents());
     check_bpffs(bpffs, create_owner_writable)?;
@@ -36,14 +36,15 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     if is_protected(options) {
         return Ok(());
     }
-    // Close the bpffs first. Otherwise the other user could take the name again right after the rename.
+    // First remove other users' write access to the bpffs. Otherwise another user could recreate the entry right after
+    // the rename below.
     let mode = fs::metadata(bpffs)?.mode();
     fs::set_permissions(bpffs, Permissions::from_mode(mode & !SHARED_WRITE))?;
     tracing::warn!(
         bpffs = %bpffs.display(),
         "other users could change the agent's eBPF pins; removed their write access to the bpffs"
     );
-    // The first check may have stopped at the mode of the bpffs, before it reached the owner.
+    // Check again: the first `check_bpffs` may have returned at the world-writable mode, without checking the owner.
     check_bpffs(bpffs, |_| Ok(()))?;
     // The lock keeps this agent from renaming the directory that another agent has just created.
     let _turn = lock_directory(bpffs, LOCK_TIMEOUT)?;
@@ -62,7 +63,8 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     Ok(())
 }
 
-/// Checks the path of the bpffs like a work directory, except that the bpffs itself may be world-writable.
+/// Calls `create`, and checks the owners and modes along the path of the bpffs. The rules are those for the agent's
+/// work directory, except that the bpffs itself may be world-writable.
 pub(super) fn check_bpffs(
     bpffs: &Path,
     create: impl FnOnce(&Path) -> io::Result<()>,

@@ -7,8 +7,8 @@ use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use super::DeniedAccess;
 
-/// Maximum number of denied accesses that are kept per container (the latest), and that are logged per container and
-/// minute.
+/// Maximum number of denied accesses that are kept per container; the oldest is dropped first. This is also the maximum
+/// number of denials that are logged per container per minute.
 const REFUSALS_MAX: usize = 16;
 const MINUTE_NS: u64 = 60_000_000_000;
 

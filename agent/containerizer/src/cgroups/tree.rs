@@ -277,7 +277,8 @@ fn open_cgroup_dir(
     for part in parts {
         delegate(&dir, hierarchy.version, &controllers)?;
         dir.push(part);
-        // Deny read access from the start. A user who opened the directory before `lock` sets its mode could lock it.
+        // Create the directory without read access for other users. Otherwise a user could open it before `lock`
+        // restricts its mode, and use that descriptor to lock it later.
         create_open(&dir).map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
     }
     delegate(&dir, hierarchy.version, &controllers)?;
@@ -323,7 +324,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     let failed = |source| CgroupError::Read { path: dir.to_owned(), source };
     // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711
-    // prevents that and still lets tasks read their own limits. A root that existed already may have another mode.
+    // prevents that and still lets tasks read their own limits. Set the mode here, because an existing root cgroup may
+    // have another mode.
     fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(failed)?;
     let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(failed)?;
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })

@@ -4,11 +4,12 @@
 //! The user and the restrictions come from the file that the agent wrote at the launch. They must not be derived from
 //! the container's processes or its sandbox, because a task can change both.
 //!
-//! The environment may contain secrets, so it is not in the file. It is read from `mezzo-init`, the container's first
-//! process. Changing that process's memory needs `CAP_SYS_PTRACE` in the host's user namespace: `mezzo-init` is not
-//! dumpable, and root of a container's user namespace cannot read its executable, so the kernel assigns the memory to
-//! the host's user namespace (`would_dump` in `fs/exec.c`). A task that has this capability gains nothing by a change,
-//! because only programs with the task's own user and restrictions get the variables.
+//! The environment may contain secrets, so it is not in the file. It is read from the memory of `mezzo-init`, the
+//! container's first process. To change that memory, a task needs `CAP_SYS_PTRACE` in the host's user namespace, for
+//! two reasons. First, `mezzo-init` is not dumpable. Second, root of a container's user namespace cannot read the
+//! executable of `mezzo-init`, so the kernel assigns the memory to the host's user namespace (`would_dump` in
+//! `fs/exec.c`). A task with this capability gains nothing by changing the variables: they are passed only to programs
+//! that run with the task's own user and restrictions.
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -31,6 +31,7 @@ pub(crate) async fn excuse_failure(
     CheckOutcome::Unavailable(format!("{resource} were used up: {failure}"))
 }
 
+/// Returns whether the process limit that all tasks share is reached, or has refused a fork since the previous call.
 /// Returns `false` if the cgroup cannot be read, for example because the agent runs without the `pids` isolator.
 async fn lacks_processes(target: &Target, forks: Arc<RefusedForks>) -> bool {
     let Some(cgroup) = target.cgroup.clone() else { return false };

@@ -47,7 +47,8 @@ pub(super) async fn connect(
 
 /// Returns whether the task uses the agent's network namespace, and that namespace has no free ephemeral port.
 pub(super) async fn lacks_ports(target: &Target) -> bool {
-    // No program can listen on port 0. The kernel picks the local port at once, so there is no need to await a reply.
+    // Test for a free port by connecting to port 0, on which no program can listen. The kernel picks the local port at
+    // once, so there is no need to await a reply.
     let attempt = timeout(Duration::ZERO, TcpStream::connect(address(false, 0))).await;
     matches!(attempt, Ok(Err(error)) if is_out_of_shared_ports(&error, target, false))
 }
@@ -59,7 +60,8 @@ fn is_out_of_shared_ports(error: &io::Error, target: &Target, ipv6: bool) -> boo
         && process::open(target.process)
             .and_then(|pidfd| shares_network(target, &pidfd))
             .unwrap_or(false)
-        // `connect` returns the same error if the loopback address is missing, for example with IPv6 disabled.
+        // `connect` also fails with EADDRNOTAVAIL if the loopback address is missing, for example with IPv6 disabled.
+        // Rule that out by binding a socket to the address.
         && !UdpSocket::bind(address(ipv6, 0)).is_err_and(|error| is_unavailable(&error))
 }
 

@@ -272,7 +272,7 @@ async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
         let target = Target { framework: framework.into(), ..task.target() };
         Box::pin(checks.run_probe(target, Probe::Command(Default::default()), None, || None))
     };
-    // A probe that is no longer polled keeps its permits, like a slow start.
+    // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits that it got.
     let mut slow = Vec::from_iter((0..4 * STARTS_AT_ONCE).map(|_| probe("slow")));
     for waiting in &mut slow {
         let _ = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));

@@ -49,7 +49,7 @@ impl Compression {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DecoderLimits {
     xz_bytes: u64,
-    /// Maximum size of the zstd window in bytes, as a power of two.
+    /// Base-2 logarithm of the maximum size of the zstd window in bytes.
     zstd_window_log: u32,
     /// Maximum size of a zip archive's list of entries (its central directory). In memory the list takes three times as
     /// much.

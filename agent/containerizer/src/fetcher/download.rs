@@ -90,7 +90,8 @@ pub(super) fn copy_file(
     copy(from, to, &mut Hasher::None, context, |_, error| FetchFault::ReadSource(error))
 }
 
-/// Copies to the end of the input. `fault` converts a read error, given the number of bytes copied so far.
+/// Copies all remaining bytes of `from` to `to`. On a read error, `fault` builds the error to return from the number of
+/// bytes copied so far and the I/O error.
 fn copy(
     from: &mut impl Read,
     to: Destination<'_>,

@@ -5,8 +5,8 @@
 //! them: files on procfs, which show the environments of other tasks, and the agent's files, including the sandboxes of
 //! other tasks.
 //!
-//! A task with an image can fetch only world-readable files. It chooses its own user and groups, and all such tasks share
-//! the same host ids, so these ids must not give access to the host's files.
+//! A task with an image can fetch only world-readable files. Such a task chooses its own user and groups, and all such
+//! tasks map to the same user and group ids on the host. So these ids must not give access to the host's files.
 //!
 //! All checks use the open file, because the path can change at any time.
 

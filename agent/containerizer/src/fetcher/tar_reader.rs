@@ -14,7 +14,7 @@ const BLOCK: usize = 512;
 /// Maximum size in bytes of an extension header, which holds a long name or extended attributes.
 const METADATA_MAX: u64 = 1 << 20;
 
-/// Maximum number of headers for one entry. Common tools write at most three.
+/// Maximum number of extension headers for one entry. Common tools write at most three.
 const EXTENSIONS_MAX: usize = 16;
 
 /// Reads a tar archive entry by entry.

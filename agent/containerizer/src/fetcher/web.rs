@@ -170,7 +170,8 @@ mod tests {
         [[22, 3, 3, 0, length + 4, kind, 0, 0, length].as_slice(), body].concat()
     }
 
-    /// The server needs no key, because a TLS 1.2 client verifies the chain before any signature of the server.
+    /// The fake server needs no private key, because a TLS 1.2 client verifies the certificate chain before it checks
+    /// the server's signature.
     #[tokio::test]
     async fn rejects_server_with_too_many_certificates() {
         let hello = [[3, 3].as_slice(), &[1; 32], &[0, 0xc0, 0x2b, 0, 0, 4, 0, 23, 0, 0]].concat();

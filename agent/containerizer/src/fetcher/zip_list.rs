@@ -19,8 +19,9 @@ const END_ENTRIES_AT: usize = 32;
 /// Minimum size in bytes of an entry in the list.
 const ENTRY_BYTES_MIN: u64 = 46;
 
-/// Number of bytes that a seek counts as. The zip crate seeks to every signature that it finds while it searches for the
-/// list, and a file can hold a signature every four bytes. An ordinary archive needs only a few seeks.
+/// Number of bytes that each seek counts towards the read limit. The zip crate seeks to every signature that it finds
+/// while it searches for the list, and a file can hold a signature every four bytes. An ordinary archive needs only a
+/// few seeks.
 const SEEK_BYTES: u64 = 512;
 
 /// Opens an archive whose list of entries takes at most `bytes_max` bytes.
@@ -72,8 +73,9 @@ impl<R: Read> Read for LimitedReader<R> {
 }
 
 impl<R: Read + Seek> Seek for LimitedReader<R> {
-    /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list above `bytes_max`.
-    /// The zip crate seeks to that record, and allocates memory for the announced sizes before it reads any entry.
+    /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list of more than
+    /// `bytes_max` bytes. The zip crate seeks to that record, and allocates memory for the announced sizes before it
+    /// reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.charge(SEEK_BYTES)?;
         let offset = self.input.seek(position)?;

@@ -1,8 +1,8 @@
 //! Looks up a path that a task controls, with a limit on the work.
 //!
-//! The kernel follows 40 symbolic links of 2000 components each, and checks the ACL of a directory at every component.
-//! A task can choose both the links and the ACL, so that one `open` takes many seconds and cannot be cancelled. This
-//! module therefore gives the kernel no links to follow, and counts the components.
+//! In one lookup, the kernel follows up to 40 symbolic links of about 2000 components each, and checks the ACL of a
+//! directory at every component. A task can choose both the links and the ACL, so that one `open` takes many seconds
+//! and cannot be cancelled. This module therefore resolves the links itself, and limits the number of components.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -43,7 +43,8 @@ pub(crate) fn open_path(
     let (mut current, mut reached) = (None::<OwnedFd>, PathBuf::from("."));
     while let Some(name) = components.remaining.pop() {
         if links != Links::Anywhere && name == ".." {
-            // Open the parent from the top, because the task may have moved the current directory meanwhile.
+            // Do not follow `..`, because the task may have moved the current directory meanwhile. Open the parent by
+            // its path from `directory` instead.
             if reached == Path::new(".") {
                 return Err(Errno::EXDEV);
             }
@@ -56,7 +57,7 @@ pub(crate) fn open_path(
             continue;
         }
         let parent = current.as_ref().map_or(directory, AsFd::as_fd);
-        // Without `O_DIRECTORY`, the kernel would not trigger an automount on the way.
+        // Open all components but the last with `O_DIRECTORY`. Otherwise the kernel would not trigger automounts.
         let flags =
             if components.remaining.is_empty() { OFlag::empty() } else { OFlag::O_DIRECTORY };
         match open_without_links(parent, Path::new(&name), flags, links) {
@@ -96,7 +97,8 @@ impl Components {
     }
 }
 
-/// Fails with `ELOOP` at a link, or with `EACCES` if the sysctl `fs.protected_symlinks` forbids following the link.
+/// Opens `path` with `O_PATH`, without following symbolic links. If the path has a link, fails with `ELOOP`, or with
+/// `EACCES` if the sysctl `fs.protected_symlinks` forbids following the link.
 fn open_without_links(
     directory: BorrowedFd<'_>,
     path: &Path,

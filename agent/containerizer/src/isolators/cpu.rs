@@ -7,8 +7,8 @@ use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{Controller, CpuLimits, Usage};
 
-/// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit; if the task has no limit and
-/// `hard` is set, from the requested `cpus`.
+/// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit. If the task specifies no
+/// limit and `hard` is set, the quota equals the requested `cpus`.
 #[derive(Debug)]
 pub struct CpuIsolator {
     hard: bool,

@@ -88,8 +88,9 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Rebuilds the isolator's state when the agent starts. Each of `containers` gets a `cleanup` later. Remove the state of
-    /// all other containers here: it is left from before a reboot.
+    /// Rebuilds the isolator's state when the agent starts. `cleanup` is called later for each container in
+    /// `containers`. Remove the state of all other containers here, because that state is left over from before a
+    /// reboot.
     ///
     /// A failure is retried for some seconds. Then the agent exits with the error, and its tasks keep running.
     async fn recover(&self, _containers: &[Arc<Container>]) -> Result<(), BoxError> {

@@ -23,7 +23,7 @@ pub struct MemoryIsolator {
 /// The highest OOM score adjustment. The kernel kills processes with this score before all other processes.
 const KILL_FIRST: u32 = 1000;
 
-/// Bytes that a lowered hard memory limit stays above the container's current usage.
+/// Margin in bytes: a hard memory limit is never lowered below the container's current usage plus this margin.
 const SPARE_BYTES: u64 = 16 << 20;
 
 impl MemoryIsolator {

@@ -85,7 +85,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     let outcome = f.check("victim", "true | true").await;
     assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
 
-    // The failure counts if the task has reached its own limit too.
+    // If the task has also reached its own process limit, the check is `Failed` instead of `Unavailable`.
     f.limit_processes("victim", "1");
     assert!(f.containers.check(&"victim".into(), http()));
     let outcome = f.checked("victim").await;
@@ -120,7 +120,8 @@ async fn health_check_is_unavailable_if_process_ids_ran_out_briefly() {
 async fn health_check_fails_if_process_ids_ran_out_before_task_started() {
     let mut f = Fixture::new().await;
     f.use_up_processes().await;
-    // Make a fork of the launcher fail too. Older kernels count the attacker's forks only in the attacker's cgroup.
+    // Run a check, so that the launcher also fails to fork and the agent sees that the shared limit was reached. Older
+    // kernels count the attacker's refused forks only in the attacker's cgroup.
     f.check("attacker", "true").await;
     f.remove_task("attacker").await;
 

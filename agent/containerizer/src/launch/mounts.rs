@@ -151,7 +151,8 @@ impl Sources<'_> {
     }
 }
 
-/// Resolves the path of a device node. Refuses a link outside of `/dev`, where a task could make the lookup slow.
+/// Resolves the path of a device node. Returns `None` unless both `path` and the resolved path are in `/dev`.
+/// Elsewhere, a task could create symbolic links that make the lookup slow.
 fn real_device_path(path: &Path) -> Option<PathBuf> {
     if !is_in_device_directory(path) {
         return None;
@@ -159,7 +160,8 @@ fn real_device_path(path: &Path) -> Option<PathBuf> {
     real_path(path).ok().filter(|node| is_in_device_directory(node))
 }
 
-/// Returns the innermost persistent volume that contains a path of the sandbox, and the path in that volume.
+/// Returns the innermost persistent volume that contains the sandbox path `path`. Also returns `path` relative to that
+/// volume.
 fn volume_at<'a>(
     volumes: &'a [PersistentVolume],
     path: &'a str,

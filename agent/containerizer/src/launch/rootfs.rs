@@ -13,8 +13,8 @@ use crate::host::device_node::nodes_of;
 use crate::isolators::IsolationPlan;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, creating};
 
-/// Number of leading characters of the container id that form the host name of a container with its own network, as in
-/// Docker.
+/// Length of the default host name of a container with its own network. As in Docker, the host name is the beginning of
+/// the container id.
 const HOSTNAME_LENGTH: usize = 12;
 
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";

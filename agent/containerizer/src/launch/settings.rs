@@ -13,7 +13,7 @@ const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-
 pub(super) struct Policy {
     /// The agent was started with `--allow-privileged`.
     pub(super) allow_privileged: bool,
-    /// The command runs as root, of the host or of its user namespace.
+    /// The command runs as root, either on the host or in the container's user namespace.
     pub(super) is_root: bool,
 }
 

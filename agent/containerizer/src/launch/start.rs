@@ -52,8 +52,9 @@ pub(super) async fn start(
     Ok(Arc::downgrade(&client))
 }
 
-/// Applies all limits that need no process. Creates the container's cgroup first if `cgroup` is `None`. Stores the
-/// final user and restrictions if the task has a command check.
+/// Applies all limits that can be set before the container has a process. Creates the container's cgroup first if
+/// `cgroup` is `None`. If the task has a command check, also writes the task's user and restrictions to the context
+/// file, so that the check can run with the same settings.
 pub(super) async fn isolate(
     shared: &Shared,
     spec: &ContainerSpec,

@@ -8,7 +8,7 @@ use mezzo_types::ContainerRequest;
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid, getgrouplist};
 
-/// The user that a task runs as. The ids are those of the host, also for a user of an image.
+/// The user that a task runs as. All ids are the ids that the host sees, even if an image defines the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     pub name: String,

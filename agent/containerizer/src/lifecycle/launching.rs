@@ -11,8 +11,8 @@ use super::{ContainerTask, Message, State, Update};
 use crate::Process;
 use crate::launch::{LaunchError, launch};
 
-/// Maximum number of characters of the message of a failed launch. A message may quote a name of megabytes from the
-/// task or from an archive, and the agent logs the message.
+/// Maximum number of characters in the error message of a failed launch. The agent logs the message, which may quote a
+/// name from the task or from an archive. Such a name can be megabytes long.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
 impl ContainerTask {

@@ -68,7 +68,8 @@ impl Update {
     }
 }
 
-/// Links a new task's volumes into the sandbox, which the executor's user owns. Existing links stay.
+/// Links a new task's volumes into the sandbox on behalf of the sandbox's owner, the executor's user. Keeps existing
+/// links.
 fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), String> {
     let failed = |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -80,8 +81,8 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
         .map_err(|e| chain(&e))
 }
 
-/// Mounts the persistent volumes of a new task into the running container of its executor. The container cannot see
-/// them yet, because its launch hid all volumes that it did not have then.
+/// Mounts the persistent volumes of a new task into the running container of its executor. Without these mounts, the
+/// container sees only the volumes that it was launched with.
 fn show_volumes(
     shared: &Shared,
     process: Option<Process>,

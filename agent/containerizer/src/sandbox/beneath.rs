@@ -87,7 +87,7 @@ pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, SandboxPat
     open_file(directory, path, Links::Beneath)
 }
 
-/// Opens a regular file below `directory`, following only the given links.
+/// Opens a regular file below `directory`. `links` selects which symbolic links are followed.
 pub(super) fn open_file(
     directory: impl AsFd,
     path: &str,

@@ -58,8 +58,9 @@ pub(super) struct Collector {
     /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
     /// those directories (read lock).
     pub(super) layout: RwLock<()>,
-    /// Allows one move of a sandbox at a time. A delayed move keeps the sandbox's parent locked in the kernel, and
-    /// another move must not wait for that parent while it holds `layout`.
+    /// Allows one move of a sandbox at a time. While a task delays a move, the kernel keeps the sandbox's parent
+    /// directory locked. A second move could then block on that directory while it holds `layout`, which all launches
+    /// need.
     moving: Mutex<()>,
     changed: Notify,
     turns: Arc<Semaphore>,
@@ -115,7 +116,8 @@ impl Collector {
     }
 
     /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
-    /// kernel: the container may have passed a descriptor of that directory to a task that still runs.
+    /// kernel. A task that still runs can keep it locked, if the container passed the sandbox's descriptor to that
+    /// task.
     pub(super) fn ended(&self, container: &ContainerId) {
         let sandbox = self.state().living.remove(container);
         // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
@@ -334,7 +336,8 @@ impl Collector {
             Err(error) => return Err(error),
         }
         let Some(runs) = path.parent() else { return Ok(true) };
-        // Lock only after the rename, which any task can delay for hours. All launches need this lock.
+        // Take this lock only after the rename, because all launches need the lock and any task can delay the rename
+        // for hours.
         let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
         let latest = runs.join("latest");
         if fs::read_link(&latest)
@@ -342,7 +345,7 @@ impl Collector {
         {
             fs::remove_file(&latest)?;
         }
-        // Remove empty parents, from `runs` up to the agent's directory.
+        // Remove empty parent directories, from `runs` up to and including `slaves/<agent id>`.
         for directory in runs.ancestors().take_while(|path| !path.ends_with(SANDBOXES)) {
             if fs::remove_dir(directory).is_err() {
                 break;

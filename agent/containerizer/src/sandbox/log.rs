@@ -405,7 +405,8 @@ impl Log {
         }
     }
 
-    /// Removes a file. A directory of that name belongs to the task and may be huge, so it is renamed instead.
+    /// Removes the file `name`. If the task has created a directory with that name, renames the directory instead,
+    /// because it may be huge.
     fn remove(&self, name: &str) -> io::Result<()> {
         match unlinkat(&self.directory, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),

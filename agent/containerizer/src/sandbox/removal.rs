@@ -34,8 +34,8 @@ pub(crate) enum RemovalError {
     Stopped,
 }
 
-/// Recursively removes the directory `name` in `parent`, which must belong to the agent. Blocks, and checks `stop` at
-/// each step.
+/// Recursively removes the directory `name` in `parent`. The agent must own `parent`. Blocks, and checks `stop` at each
+/// step.
 ///
 /// # Errors
 /// Returns the first failure, after removing everything else.

@@ -168,7 +168,7 @@ mod tests {
             prop_assert!(fuller <= age && roomier <= age);
         }
 
-        /// `take_older` returns each run whose retention time has passed exactly once, oldest first.
+        /// `take_older` returns each expired run exactly once, oldest first.
         #[test]
         fn takes_exactly_the_expired_runs(
             ends in proptest::collection::vec(0i64..1000, 0..40),

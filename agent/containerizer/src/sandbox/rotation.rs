@@ -157,7 +157,8 @@ impl Rotation {
         let Some(method) = rotator.method else { return };
         rotator.state().of.entry(container.clone()).or_default();
         let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
-        // The channel of `start_thread` has no blocking wait with a timeout.
+        // Use a separate channel to wait for the thread, because the receiver that `start_thread` returns has no
+        // `recv_timeout`.
         let (running, ended) = mpsc::sync_channel::<()>(0);
         start_thread(move || {
             let _running = running;
@@ -276,7 +277,7 @@ impl Rotator {
                     self.state().start_round();
                     let (this, runtime) = (Arc::clone(&self), Handle::current());
                     if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
-                        // If the checks do not finish, the next iteration continues with the remaining files.
+                        // If the size checks time out, the next iteration continues with the remaining files.
                         let _ = timeout(CHECK_TIMEOUT, ended).await;
                     }
                 }

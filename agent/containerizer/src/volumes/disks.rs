@@ -52,7 +52,8 @@ pub enum DiskError {
 pub fn check_disks(work_dir: &Path, resources: &Resources) -> Result<(), DiskError> {
     for root in additional_roots(work_dir, resources) {
         protected_directory(&root, create_open).map_err(|error| match error {
-            // The usual advice, a recursive `chown`, would take the files in volumes away from their users.
+            // Replace this error, because its message advises a recursive `chown`. That command would also change the
+            // owners of the files in volumes.
             DirectoryError::Owner { path, owner, .. } => DiskError::Owner { path, owner },
             source => DiskError::Root { path: root.clone(), source },
         })?;
@@ -67,8 +68,8 @@ pub(super) fn additional_roots(work_dir: &Path, resources: &Resources) -> BTreeS
     disks.map(|(root, _)| root).collect()
 }
 
-/// Checks the directories between a disk's root and its volumes, which may date from a time when the root was not
-/// protected. Parents come first, so that an entry that has passed cannot be replaced.
+/// Checks the directories between a disk's root and its volumes. Another user may have created them before the root was
+/// protected. Checks parents first, so that other users cannot replace a directory after it has been checked.
 fn check_tree(root: &Path) -> Result<(), DiskError> {
     let volumes = root.join("volumes");
     check_entry(&volumes)?;
@@ -87,7 +88,8 @@ fn check_tree(root: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Accepts a missing entry, because only the agent can create it in a parent that has passed.
+/// Checks that `path` is not a symbolic link, belongs to the agent's user, and is not world-writable. Accepts a missing
+/// `path`: its parent directory has passed the check, so only the agent can create it.
 fn check_entry(path: &Path) -> Result<(), DiskError> {
     let path = path.to_owned();
     let metadata = match fs::symlink_metadata(&path) {
@@ -133,7 +135,8 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
-    /// Lets `plant` create each fixed part on each type of disk, and expects the error that `plant` returns.
+    /// Calls `plant` to create an unsafe entry at each path of `FIXED_PARTS`, on each type of disk. Asserts that
+    /// `check_disks` fails with the error that `plant` returns.
     fn assert_rejected(plant: impl Fn(PathBuf) -> DiskError) {
         for part in FIXED_PARTS {
             for kind in [None, Some("PATH"), Some("MOUNT")] {

@@ -8,7 +8,7 @@ use super::CommandStart;
 /// The health of a task.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// The check has passed before, so failures count even during the grace period.
+    /// True once the check has passed. From then on, failures count even during the grace period.
     passed: bool,
     failures: u32,
     /// Number of consecutive failures that kills the task; at least 1.

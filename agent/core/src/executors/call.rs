@@ -90,7 +90,8 @@ impl Core {
             }
             call::Type::Heartbeat | call::Type::Unknown => {}
         }
-        // The call may have ended the executor's last task. SHUTDOWN follows the acknowledgement of that update.
+        // The call may have been a status update that ended the executor's last task. A draining agent then sends
+        // SHUTDOWN, which must follow the ACKNOWLEDGED event for that update.
         self.drain_executor_if_idle(now, &key);
     }
 

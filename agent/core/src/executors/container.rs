@@ -114,7 +114,8 @@ impl Core {
         };
         match self.link.registered_id() {
             Some(link) => self.output.send(link, agent_to_master::Message::ExecutorExited(exited)),
-            // A `Register` that lists the executor may be on its way to the master.
+            // The agent may already have sent a `Register` that lists the executor as running. Report the exit once the
+            // master has confirmed the registration.
             None => self.link.hold_exit(exited),
         }
     }

@@ -118,7 +118,8 @@ impl Core {
 
     pub(crate) fn executor_timeout(&mut self, now: Now, key: &ExecutorKey) {
         let Some(executor) = self.executors.get(key) else { return };
-        // Any task can flood the agent's port. A flood must not get the executors of other frameworks killed.
+        // Extend the deadline after an overload of the agent's port, which may have kept the executor from subscribing.
+        // Otherwise any task could get other frameworks' executors killed by flooding the port.
         if executor.must_subscribe()
             && let Some(due_ns) = self.overloaded_at.map(|at| at.plus(OVERLOAD_GRACE))
             && !now.reached(due_ns)

@@ -103,9 +103,9 @@ impl Core {
         }
     }
 
-    /// Handles the unacknowledged status updates that an executor resends in SUBSCRIBE. If the list contains a task's
-    /// latest status, the agent has already processed that update and the task's earlier updates. It only acknowledges
-    /// them, even if it no longer remembers their uuids.
+    /// Handles the unacknowledged status updates that an executor resends in SUBSCRIBE. If `updates` contains a task's
+    /// latest status, the agent has already processed that update and the task's earlier updates. The agent
+    /// acknowledges these updates without processing them again, even if it no longer remembers their uuids.
     ///
     /// Returns `false` if updates are left over after [`REPLAYED_UPDATES_MAX`] acknowledgements.
     pub(super) fn replay_updates(

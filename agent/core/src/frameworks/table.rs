@@ -155,8 +155,8 @@ impl Frameworks {
     }
 
     /// Checks that a framework may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
-    /// executor takes one. The slots that the framework's principal would hold after the launch must not outnumber the
-    /// slots that are free now. One principal can therefore take only about half of the slots.
+    /// executor takes one. The slots of the framework's principal, plus `count`, must not exceed the number of free
+    /// slots. One principal can therefore take only about half of the slots.
     pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {

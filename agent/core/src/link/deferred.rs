@@ -7,8 +7,8 @@
 //! - it is a launch that uses the reservations or volumes of a role for which an operation waits;
 //! - it is a launch that needs resources that a waiting operation releases (see [`Headroom`]).
 //!
-//! The operation that is creating volumes counts as waiting. Counters answer these questions, so the cost of the
-//! decision does not depend on the length of the queue.
+//! The operation that is creating volumes counts as waiting. These conditions are checked with running totals, so the
+//! cost of the check does not depend on the length of the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,8 @@ pub(super) struct DeferredMessages {
     next_number: u64,
     /// The task and the number of each kill in `queue`.
     kills: BTreeSet<(TaskKey, u64)>,
-    /// The dependencies of the message that is being handled. They count until the next call of [`Self::pop`].
+    /// The dependencies of the message that is being handled. That message counts as waiting until the next call of
+    /// [`Self::pop`].
     current: Option<Dependencies>,
     /// Number of messages for each framework. The key `None` counts the messages that concern the whole agent.
     frameworks: BTreeMap<Option<FrameworkId>, usize>,

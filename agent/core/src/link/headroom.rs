@@ -8,10 +8,11 @@ use mezzo_types::Resources;
 
 use super::dependencies::ResourceUse;
 
-/// The accounts of the plain resources (see [`ResourceUse`]), since the queue of deferred messages was last empty.
+/// Tracks how deferred messages change and use the plain resources (see [`ResourceUse`]). Tracking starts anew when a
+/// message enters the empty queue.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
-    /// The resources that the agent has before and after each of the operations.
+    /// The resources that the agent has at every point: before, between and after the deferred operations.
     floor: Resources,
     /// The resources that the agent has in addition to `floor` after the last operation.
     released: Resources,
@@ -55,8 +56,8 @@ impl Headroom {
         wanted: &Resources,
         used: impl FnOnce() -> Resources,
     ) -> bool {
-        // The master has checked that the launch fits after the last operation. That check also covers the earlier
-        // points for each kind of resource that the operations do not release.
+        // The master has checked that the launch fits after the last deferred operation. A kind of resource that the
+        // operations do not release is at least as plentiful before that point, so check only the released kinds.
         let uncertain = wanted.filter(|kind| self.released.iter().any(|of| of.is_alike(kind)));
         if !uncertain.is_empty() {
             let used = self.used.get_or_insert_with(used);

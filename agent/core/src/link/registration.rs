@@ -36,8 +36,8 @@ impl Core {
     /// Sends `Register`. If `digest` (a hash of the task ids and frameworks) is given, it replaces the lists of tasks
     /// and frameworks.
     fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
-        // This registration omits the executors that have exited. The master could mistake a later report of such an exit
-        // for the exit of a new executor with the same id.
+        // Discard the unreported executor exits, because this registration already omits those executors. The master
+        // could mistake a later report for the exit of a new executor with the same id.
         self.link.take_held_exits();
         let all_operations = self.operations.list();
         let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task));

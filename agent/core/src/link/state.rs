@@ -39,8 +39,8 @@ struct Connection {
     /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
     deferred: DeferredMessages,
-    /// Exits of executors that wait for the master to confirm the registration. No executor starts before that, so the
-    /// list has at most one entry for each executor.
+    /// Executor exits to report once the master has confirmed the registration. No executor starts before the
+    /// confirmation, so the list has at most one entry for each executor.
     held_exits: Vec<ExecutorExited>,
 }
 

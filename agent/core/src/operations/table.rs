@@ -219,7 +219,7 @@ impl Operations {
         self.updates.poll_timeout()
     }
 
-    /// Sends the operation status updates to the master that are due for their first transmission or for a retry.
+    /// Sends operation status updates to the master when they are due, either for the first time or as a retry.
     pub(crate) fn forward(&mut self, link: Option<LinkId>, output: &mut Output) {
         while let Some(StreamEffect::Send { update, .. }) = self.updates.poll_effect() {
             let Some(link) = link else { continue };

@@ -72,8 +72,8 @@ impl Core {
         }
     }
 
-    /// Reports the result of a health check or `TaskInfo.check` that was postponed because the task had too many
-    /// unacknowledged status updates.
+    /// Sends the postponed report of a health check or `TaskInfo.check`, if any. A report is postponed when the task
+    /// has too many unacknowledged status updates.
     pub(crate) fn report_postponed_check(&mut self, now: Now, key: &TaskKey) {
         if let Some(kind) = self.update_task(key, Task::take_postponed_check).flatten() {
             self.report_check(now, key, kind, None);

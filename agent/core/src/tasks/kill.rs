@@ -81,7 +81,7 @@ impl Core {
     }
 
     /// Kills a task whose framework was removed or whose agent is leaving. The grace period is capped at the agent's
-    /// default, because afterwards no client can see the task or shorten the grace period with another kill.
+    /// default, because clients can no longer see such a task or shorten its grace period with another kill.
     pub(crate) fn kill_abandoned(&mut self, now: Now, key: &TaskKey) {
         let grace = self.kill_grace(key).min(self.config.kill_grace);
         self.kill_task(now, key, Some(grace), KillCause::Requested);

@@ -17,7 +17,8 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// Identifies a blob together with the registry host that serves it, so that pulls from different hosts never share a
 /// download. If they did, a malicious registry could corrupt the partial download of another registry's private blob.
-/// It could also make its own image include that blob, by supplying only the missing last byte.
+/// It could also steal that blob: it would list the blob in its own image, and supply only the last byte that the
+/// partial download lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Origin(Digest);
 

@@ -119,8 +119,8 @@ impl ImageStore {
         fill(&file).map_err(CacheError::Fill)?;
         let synced = file.sync_all().and_then(|()| file.metadata());
         let metadata = synced.map_err(StoreError::io("sync", &partial.path))?;
-        // The rename needs no sync. If a power loss undoes it, the next start finds no file and deletes the file's
-        // record.
+        // The rename needs no sync. If a power loss undoes it, the store finds no file when it is next opened, and
+        // deletes the file's record.
         partial.publish(&path)?;
         Ok(CachedFile::new(number, path, metadata.len()))
     }

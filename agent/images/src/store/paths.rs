@@ -10,8 +10,8 @@ use super::StoreError;
 
 pub(crate) const LAYERS_DIR: &str = "layers";
 
-/// Disk space that pulls leave free for the agent's records and for running tasks. On a small file system, pulls leave
-/// only an eighth of its size free.
+/// Disk space that pulls leave free for the agent's records and for running tasks. The reserve is at most an eighth of
+/// the file system's size.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_SHARE: u64 = 8;
 

@@ -16,7 +16,7 @@ use super::merged_view::Node;
 
 const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 
-/// Size limit of an extended attribute, and of the list of their names, in Linux.
+/// Linux's size limit for the value of an extended attribute, and for a file's list of attribute names.
 const XATTR_BYTES_MAX: usize = 64 << 10;
 
 /// The name and the value of an extended attribute.
@@ -79,7 +79,8 @@ impl Attributes {
         set_modified(file, self.modified)
     }
 
-    /// Sets the attributes of a symbolic link, a pipe or a device, which must not be opened.
+    /// Sets the attributes of a symbolic link, a pipe or a device. Works by name, because such files must not be
+    /// opened.
     pub(super) fn apply_at(
         &self,
         directory: BorrowedFd<'_>,

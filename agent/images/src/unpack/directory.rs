@@ -20,9 +20,9 @@ pub(super) struct Root {
     file: File,
 }
 
-/// An open directory in which entries are being created. Creating entries changes the directory's modification
-/// time, so [`Directory::close`] restores that time. Setting all times at the end instead would need memory for
-/// every directory.
+/// An open directory in which entries are being created. Creating entries changes the directory's modification time, so
+/// [`Directory::close`] restores that time. Restoring the times only after the whole layer is unpacked would require
+/// keeping every directory's time in memory.
 pub(super) struct Directory {
     /// The path relative to the layer's root, without links and `..`.
     pub(super) path: PathBuf,

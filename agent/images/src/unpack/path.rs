@@ -11,9 +11,9 @@ use rustix::io::Errno;
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
-/// Maximum number of path components to look up for one path, including those in the targets of symbolic links. The
-/// limit keeps a lookup short, because it cannot be cancelled. Each component may cost one system call per parent
-/// directory and layer.
+/// Maximum number of path components to look up for one path, including those in the targets of symbolic links. A
+/// lookup cannot be cancelled, so it must be short. Each component may cost one system call per parent directory and
+/// layer.
 const NAMES_MAX: usize = 256;
 
 /// Maximum number of components in a path. The depth is limited because removing a tree takes one file descriptor

@@ -1,7 +1,7 @@
 //! Reads tar archives with bounded memory.
 //!
-//! The tar crate only parses single headers here. Its iterator reads a name of any announced length into memory, and
-//! misreads sparse files in the PAX format.
+//! This module uses the `tar` crate only to parse individual headers. The crate's entry iterator is unsuitable: it
+//! reads a file name into memory however long the name is, and it misreads sparse files in the PAX format.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, ErrorKind, Read, Seek, Take};

@@ -19,11 +19,11 @@ const MAX_CONNECTIONS: usize = 16;
 const ACCEPTS_PER_TURN: usize = 16;
 
 /// Maximum number of pending requests that are read from an existing connection before a new connection is accepted.
-/// The number is higher than a socket's buffer can hold, so all pending requests are read.
+/// A socket's buffer holds fewer requests than this limit, so all pending requests are read.
 const REQUESTS_WAITING: usize = 4096;
 
-/// Maximum pause in milliseconds after running out of descriptors. The kernel does not report when a descriptor becomes
-/// free.
+/// Maximum time in milliseconds for which the launcher stops accepting connections after running out of descriptors. A
+/// timeout is needed because the kernel does not report when a descriptor becomes free.
 const ACCEPT_PAUSE_MS: u16 = 1000;
 
 impl Server {

@@ -1,8 +1,8 @@
 //! In-place upgrade of the launcher through exec.
 //!
-//! The descriptors that are needed lose their close-on-exec flag, the table goes into a memfd, and the new binary is
-//! executed. Exec preserves the pid, children, session, cgroups, signal mask and pending signals. A child that ends in
-//! between is a zombie until the new binary reaps it.
+//! The launcher clears close-on-exec on the descriptors that the new binary needs, writes its table of containers to a
+//! memfd, and executes the new binary. Exec preserves the pid, children, session, cgroups, signal mask and pending
+//! signals. A child that ends during the upgrade is a zombie until the new binary reaps it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -80,7 +80,7 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let launcher = fixture.launcher_pid();
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
-    // The attack is a race, so start checks until the task wins.
+    // The task must stop the launcher's fork before its exec. That is a race, so start checks until the task wins.
     let end = Instant::now() + WAIT_TIMEOUT;
     let stopped = loop {
         EnteredCommand::run(&fixture, pid, "true");

@@ -1,7 +1,8 @@
 //! Locks that block the readers of an output file while rotation removes the start of that file, which changes the
 //! offsets of the remaining bytes.
 //!
-//! Each file has its own lock, because the holder makes system calls that the file's task can delay for hours.
+//! Each file has its own lock, because a task can delay system calls on its output file for hours, and the agent holds
+//! the lock during such calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};

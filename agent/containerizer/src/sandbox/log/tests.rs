@@ -284,7 +284,8 @@ fn continues_reading_after_truncation() {
     assert_eq!(log.read(position, 100).expect("reads"), (position, Bytes::from("anew")));
 }
 
-/// One read opens up to a hundred rotated files, so following links would multiply the cost of a slow lookup.
+/// A task can make a symbolic link slow to resolve. One read opens up to a hundred rotated files, so following links
+/// would multiply that delay.
 #[test]
 fn ignores_link_in_place_of_rotated_file() {
     let fixture = Fixture::new(&std::env::temp_dir());

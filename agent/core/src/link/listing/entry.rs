@@ -16,7 +16,8 @@ pub(super) enum Detail {
     /// Lists only ids, state and small scalar resources, about 1 KiB per entry at most. A `FrameworkInfo` is not listed
     /// at all at this level.
     Minimal,
-    /// Ids, state, users and all resources. The master needs the resources of executors and of tasks that it does not know.
+    /// Ids, state, users and all resources. The master needs the resources of executors, and of the tasks that are new
+    /// to it.
     Brief,
     /// Everything except the data of tasks and executors.
     Full,

@@ -93,8 +93,8 @@ impl Task {
         Some(event::Kill { task_id: self.info().task_id.clone(), kill_policy })
     }
 
-    /// Attributes a kill that a framework or an operator requested to the agent's drain instead, as Mesos does. Returns
-    /// whether such a kill was in progress.
+    /// Changes the cause of a kill in progress from `Requested` to `Draining`. Mesos also attributes such a kill to the
+    /// drain. Returns whether the cause changed.
     pub(crate) fn attribute_kill_to_drain(&mut self) -> bool {
         let Some(kill) = self.kill.as_mut().filter(|kill| kill.cause == KillCause::Requested)
         else {

@@ -64,7 +64,7 @@ fn flood_of_operations_does_not_delay_other_framework() {
     world.master(master_to_agent::Message::ShutdownFramework(shutdown));
     assert!(world.transcript().contains("framework h ended"));
 
-    // The operations were overtaken, but must not be taken for duplicates.
+    // Later messages overtook the operations, but the agent must not mistake the operations for duplicates.
     world.made(2, Ok(()));
     for number in (5..200).step_by(4) {
         world.made(number, Ok(()));

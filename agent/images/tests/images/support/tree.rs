@@ -12,7 +12,8 @@ use super::image::digest;
 /// Descriptions of all files, by relative path.
 pub type Tree = BTreeMap<PathBuf, String>;
 
-/// Describes type, mode, owner, attributes and content of all files below `root`, and the times of all but directories.
+/// Describes the type, mode, owner, extended attributes and content of each file below `root`. Includes the
+/// modification time, except for directories.
 pub fn snapshot(root: &Path) -> Tree {
     let mut tree = Tree::new();
     let mut directories = vec![root.to_owned()];
