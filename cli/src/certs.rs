@@ -87,8 +87,9 @@ pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
 }
 
-/// Creates `dir`, and checks it like a daemon's directory. A user who can change `dir` could put their own CA there,
-/// and then run tasks as root. Returns the path for which a daemon would log a warning.
+/// Creates `dir`, and applies the same permission checks as for a daemon's directory. A user who can change `dir` could
+/// put their own CA there, and then run tasks as root. If the checks pass but `dir` or a parent is group-writable or
+/// belongs to another non-root user, returns the first such directory.
 pub(crate) fn check_directory(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     create_and_check(dir, create_owner_writable).map_err(|error| match error {
         DirectoryError::Io(error) => write_failure(dir, &error),

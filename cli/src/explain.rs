@@ -81,7 +81,8 @@ struct ExplanationRow {
     before: Option<u64>,
     weight: f64,
     dominant_resource: Option<String>,
-    /// Dominant share as in DRF: the largest fraction of any one cluster resource that is allocated, from 0 to 1.
+    /// Dominant share as in DRF: the fraction of the cluster's `dominant_resource` that the framework holds in this
+    /// role, from 0 to 1.
     dominant_share: f64,
     /// The role's quota, if set.
     quota: Option<String>,

@@ -294,7 +294,8 @@ fn choose_from(
 fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<String>, Failure> {
     let is_id = |item: &&MatchCandidate| item.id == wanted;
     let is_name = |item: &&MatchCandidate| item.names.iter().any(|name| name == wanted);
-    // Agent and framework ids all begin with the cluster id, so the part after the last dash is accepted too.
+    // Agent and framework ids all begin with the cluster id, so a short prefix is ambiguous. Therefore also accept
+    // the part after the last dash.
     let is_part = |item: &&MatchCandidate| {
         !wanted.is_empty()
             && (has_id_prefix(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))

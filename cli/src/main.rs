@@ -70,7 +70,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let line = Vec::from_iter(std::env::args_os());
-    // Prints help, version and usage errors itself, with the exit codes 0, 0 and 2.
+    // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
     let arguments = Arguments::try_parse_from(&line)
         .unwrap_or_else(|error| arguments::add_tip(error, &line).exit());
     if let Err(problem) = mezzo_fault_points::arm() {

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::terminal;
 
 /// Maximum length of a table cell in characters, except in the last column. Every row is padded to the longest cell of
-/// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes.
+/// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes, so they fit.
 const CELL_CHARS_MAX: usize = 256;
 
 /// Temporary content of the last column while the table is laid out. It marks the end of the other columns' padding,
@@ -26,8 +26,8 @@ pub(crate) enum Format {
     Json,
 }
 
-/// An item of a list. `Serialize` gives its JSON form: a flat object whose field names end in their unit, with
-/// null for absent values. Repeated parts are lists of such objects.
+/// An item of a list. `Serialize` gives its JSON form: a flat object in which absent values are null. Field names
+/// end in their unit, as in `duration_seconds`. A field with several entries holds a list of such objects.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];
 

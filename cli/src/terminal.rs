@@ -13,7 +13,7 @@ pub(crate) fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |c| matches!(c, '\n' | '\t'), rust_escape)
 }
 
-/// Like [`lines`], but for JSON text. JSON encoding leaves some control characters unescaped.
+/// Like [`lines`], but for JSON text. This is needed because JSON encoding leaves some control characters unescaped.
 pub(crate) fn json(text: &str) -> Cow<'_, str> {
     // One `\uXXXX` escape is enough: all characters that get escaped are below U+10000, so none needs a surrogate pair.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))

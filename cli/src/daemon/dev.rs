@@ -62,7 +62,8 @@ struct Identities {
 impl Identities {
     fn make(directory: &Path) -> Result<Self, Failure> {
         let hint = |failure: Failure| failure.hint("choose another directory with --data-dir DIR");
-        // Unlike `mezzo certs`, also reject a directory that is group-writable or in a home directory.
+        // Unlike `mezzo certs`, also reject the directory if it or a parent is group-writable or belongs to another
+        // non-root user, as a home directory does.
         if let Some(shared) = certs::check_directory(directory).map_err(hint)? {
             return Err(hint(Failure::new(certs::replaceable(&shared))));
         }

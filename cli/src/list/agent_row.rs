@@ -22,7 +22,7 @@ pub(crate) struct AgentRow {
     /// - `disconnected`: not connected, but expected to return
     /// - `recovering`: in the registry, but not re-registered since the last failover
     /// - `unreachable`: unresponsive or disconnected for too long; may still return
-    /// - `gone`: marked gone by an operator; may not return
+    /// - `gone`: marked gone by an operator; not allowed to register again
     state: &'static str,
     /// Time at which the state was entered, if the master reports it.
     since: Option<f64>,

@@ -33,7 +33,8 @@ const FAILURES_SHOWN: usize = 10;
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Duration of the filter with which offers are declined once no task is waiting. A REVIVE call clears the filter.
+/// Time for which the master should not offer declined resources again. Used once no task is waiting. A REVIVE call
+/// clears this decline filter.
 const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
