@@ -48,7 +48,8 @@ pub struct CertificateIdentity {
     pub master: Option<MasterCertificate>,
 }
 
-/// Marks a client whose certificate contains the masters' DNS name. The server stores it in each request's extensions.
+/// Marks a client whose certificate contains the masters' DNS name. The server stores this marker in each
+/// request's extensions.
 #[derive(Debug, Clone, Copy)]
 pub struct MasterCertificate;
 

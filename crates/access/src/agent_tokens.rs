@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::authenticator::Principal;
 
-/// Token lifetime. Callers use a token immediately; the margin allows for clock skew.
+/// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
 const LIFETIME_S: u64 = 300;
 
 /// Required key length, equal to the HMAC digest length. The length is enforced because older masters send an empty

@@ -91,9 +91,9 @@ impl Verifiers {
         }
     }
 
-    /// Returns whether this agent accepts a principal whose token a master issued. The masters may know more
-    /// principals than this agent should accept. An agent that has a credentials file and no keys of token issuers
-    /// therefore accepts only the principals in that file.
+    /// Returns whether this agent accepts the principal of a token that a master issued. The masters may know more
+    /// principals than this agent should accept. So if the agent has a credentials file and trusts no other token
+    /// issuer (`keys` is `None`), it accepts only the principals in that file. Otherwise it accepts all principals.
     fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
             (Some(known), None) => known.has(principal),

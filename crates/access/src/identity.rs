@@ -208,9 +208,9 @@ impl Identity {
         }
     }
 
-    /// Connects to `endpoint`. Before a credential is sent unencrypted to a local server, the server must
-    /// belong to a trusted user. This is checked on every reconnect; [`is_untrusted_peer`](crate::is_untrusted_peer)
-    /// recognises the failure.
+    /// Connects to `endpoint`. Sends a credential unencrypted to a local server only if a trusted user runs that
+    /// server. The user is checked on every reconnect; [`is_untrusted_peer`](crate::is_untrusted_peer) recognises the
+    /// error of a failed check.
     ///
     /// # Errors
     /// The server is unreachable or not trusted.

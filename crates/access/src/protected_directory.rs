@@ -93,7 +93,8 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let mut paths = vec![std::path::absolute(path)?];
     let mut links = 0;
     while let Some(next) = paths.pop() {
-        // Check the path from the root down, so that an entry that has passed cannot be replaced through its parents.
+        // Check the path from the root down. An entry's check is valid only if its parents have passed, because a user
+        // who controls a parent can replace the entry.
         let mut entry = PathBuf::new();
         for component in next.components() {
             let parent = entry.clone();

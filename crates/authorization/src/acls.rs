@@ -29,7 +29,7 @@ struct Rule {
 }
 
 impl Rule {
-    /// Returns the decision for the requests that match this rule.
+    /// Returns whether this rule allows the requests that it matches.
     fn allows(&self) -> bool {
         self.principals.allow() && self.objects.allow()
     }
@@ -243,7 +243,8 @@ impl Acls {
     /// # Errors
     /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
     pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
-        // A rule for all objects hides the rules after it.
+        // Stop at the first rule that denies or that matches all objects. Rules after a rule for all objects never
+        // apply, because the first match decides.
         let denial = (self.rules(action).iter().enumerate())
             .filter(|(_, rule)| rule.principals.matches(principal))
             .find(|(_, rule)| rule.objects.matches(None) || !rule.allows())

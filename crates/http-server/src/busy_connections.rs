@@ -93,7 +93,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     let output = poll_fn(|context| {
         drop(held.take());
         // Use `|=`, so that a connection that has queued for a permit keeps asking even after the burst has ended.
-        // Otherwise the semaphore would assign it a permit that is never used or returned, and block the other waiters.
+        // Otherwise the semaphore would assign the connection a permit that is never used or returned, and other
+        // connections would wait for that permit.
         needs_place |= !priority.is_raised() && BURSTS.is_full(Instant::now());
         let place = if needs_place { ready!(places.poll_acquire(context)) } else { None };
         let began = Instant::now();

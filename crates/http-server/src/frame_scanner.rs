@@ -29,7 +29,8 @@ impl Default for FrameScanner {
 }
 
 impl FrameScanner {
-    /// Consumes `bytes` up to the end of the next frame header, and returns the frame's type. Returns `None` if `bytes` end first.
+    /// Consumes `bytes` up to the end of the next frame header, and returns the frame's type. Returns `None` if `bytes`
+    /// ends before the header is complete.
     pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<u8> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;

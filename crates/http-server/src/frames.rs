@@ -49,8 +49,7 @@ pub(crate) struct MessageCharge(Arc<Mutex<Charge>>);
 
 impl MessageCharge {
     /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a large message and then
-    /// a small message. The large message is still unread then, so the small reservation must not replace its
-    /// reservation.
+    /// a small message. The large message is still unread at that point, so its memory must stay reserved.
     fn hold(&self, charge: Charge) {
         let mut current = lock(&self.0);
         if charge.held() > current.held() {
@@ -210,8 +209,9 @@ where
             this.last.get_or_insert(frame);
         }
         let Some(last) = this.last.take() else { return Poll::Ready(None) };
-        // The body has ended, so pass on the held-back frame. A stalled upload can be aborted to free memory.
-        // `follow(&[])` fails if that has happened, and otherwise prevents it.
+        // The body has ended, so pass on the held-back frame. Another request may have reclaimed the message's memory
+        // during the wait. In that case `follow(&[])` fails; otherwise it stops other requests from reclaiming the
+        // memory.
         Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
     }
 

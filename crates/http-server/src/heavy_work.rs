@@ -90,8 +90,8 @@ impl Connection {
     }
 }
 
-/// Wraps `work`, which a request handler is about to spawn, so that its [`HeavyWork`] jobs still count against the limits of
-/// the request's connection and principal.
+/// Wraps `work`, a future that a request handler is about to spawn. The future's [`HeavyWork`] jobs then still count
+/// against the limits of the request's connection and principal.
 pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output> {
     let connection = CONNECTION.try_with(Connection::clone).ok();
     async move {

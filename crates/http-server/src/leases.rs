@@ -49,8 +49,9 @@ impl Leases {
         Leases { alive: Arc::default(), bytes }
     }
 
-    /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts
-    /// the oldest. The list of parts counts towards the connection of the request with these `extensions`.
+    /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts the
+    /// oldest slow responses. The `parts` vector, without the chunks' bytes, counts against the connection's memory.
+    /// `extensions` are the request's extensions, which identify the connection.
     pub fn body(&self, parts: Vec<Bytes>, extensions: &Extensions) -> Body {
         let list = ResponseMemory::count(extensions, parts.len() * size_of::<Bytes>());
         let bytes = parts.iter().map(Bytes::len).sum();

@@ -41,8 +41,8 @@ pub const FREE_BYTES: usize = 64 * 1024;
 /// a request waits up to a second for memory, and then gets 503.
 pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;
 
-/// Maximum memory of all responses that peers have not read yet. Beyond it, the principal that holds the most
-/// loses its largest connection.
+/// Maximum memory of all responses that peers have not read yet. Above this limit, the server finds the principal that
+/// holds the most memory, and closes that principal's largest connection.
 ///
 /// Incomplete headers and data from unauthenticated clients count too.
 pub(crate) const UNREAD_BYTES: usize = 256 * 1024 * 1024;

@@ -52,9 +52,9 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
-/// With an `acceptor`, connections use TLS, and the [`CertificateIdentity`] identity of the client is added to each
-/// request's extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that
-/// `pages` refuses do not reach the router, nor do plain HTTP requests for a gRPC method.
+/// With an `acceptor`, connections use TLS, and the client's [`CertificateIdentity`] is added to each request's
+/// extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that `pages`
+/// refuses do not reach the router, nor do non-gRPC requests to the path of a gRPC method.
 pub async fn serve(
     listener: TcpListener,
     router: Router,

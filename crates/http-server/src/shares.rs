@@ -37,7 +37,8 @@ impl Shares {
         }
     }
 
-    /// Removes the newest connection of the principal with the most connections, if that principal has more than `protected`.
+    /// Removes the newest connection of the principal with the most connections, if that principal has more than
+    /// `protected` connections.
     pub(crate) fn take_from_largest(&mut self, protected: usize) -> Option<Arc<Notify>> {
         self.unsorted.retain(|key, (authenticated, close)| {
             let Some(principal) = authenticated.principal() else { return true };

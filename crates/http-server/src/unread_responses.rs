@@ -122,9 +122,10 @@ impl UnreadResponses {
         Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
 
-    /// Closes the largest connection of the principal with the most unread bytes, until the rest are within the limit.
-    /// The largest connection of all is exempt if it holds only one response. The state of a large cluster can exceed
-    /// the limit on its own, and clients must still be able to fetch it.
+    /// Closes connections until the remaining connections are within the memory limit. Each step closes the largest
+    /// connection of the principal with the most unread bytes. The largest connection of all is exempt if it holds only
+    /// one response: the state of a large cluster can exceed the limit on its own, and clients must still be able to
+    /// fetch that state.
     fn shed(&self) {
         let mut connections = self.connections();
         // Check again: another thread may have closed connections while this thread waited for the lock.
@@ -144,7 +145,8 @@ impl UnreadResponses {
             let bytes = held(backlog);
             total += bytes;
             let own = by_principal.entry(backlog.principal.principal()).or_default();
-            // Do not blame a principal for one idle stream per connection: thousands of agents may share a principal.
+            // When ranking principals by memory, leave out one idle stream per authenticated connection. Otherwise a
+            // principal that thousands of agents share would rank first.
             let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
             own.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }

@@ -1,7 +1,7 @@
 //! Protection against malicious web pages.
 //!
-//! A browser can reach ports on its own machine and network that the author of a page cannot. Two attacks
-//! exploit this, and both show in headers that a page cannot change:
+//! A browser can reach ports on its own machine and network that the author of a page cannot reach. Two attacks exploit
+//! this. The server detects both from request headers that a page cannot change:
 //!
 //! - **DNS rebinding:** the attacker's host name suddenly resolves to the daemon's address. The browser then
 //!   treats the daemon as part of that site, so the page can send any request and read the response. `Host`

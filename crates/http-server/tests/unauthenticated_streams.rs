@@ -136,7 +136,8 @@ async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// Opens an HTTP/2 connection with `requests` GET requests in one write, and waits for the bodies of `answers` requests to begin.
+/// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until `answers` response bodies
+/// have begun to arrive.
 async fn burst(
     address: SocketAddr,
     path: &str,

@@ -42,9 +42,9 @@ pub(crate) struct Header {
     pub group: GroupId,
     /// The index and term of the last log entry that the snapshot includes, and the members of the group.
     pub metadata: SnapshotMetadata,
-    /// Index of the log entry with the last membership change that the member list in `metadata` includes. This may
-    /// exceed `metadata.index`, which is the last entry that the application has applied. The reason is that the log
-    /// applies a membership change as soon as it is committed, without waiting for the application.
+    /// Log index of the last membership change that is included in the member list of `metadata`. This index may exceed
+    /// `metadata.index`, the last entry that the application has applied, because the log applies a committed
+    /// membership change without waiting for the application.
     pub conf_index: u64,
     pub families: Vec<String>,
 }

@@ -4,8 +4,9 @@
 //! channel (address, TLS, timeouts) and adds [`service`] to its own server, so the caller is responsible for
 //! security.
 //!
-//! A broken stream followed by a refused connection means that the peer's process is gone, and the log is
-//! notified immediately ([`crate::Inbox::lost`]). Connection timeouts are left to the election timeout.
+//! A broken stream followed by a refused connection means that the peer's process is gone, and the log is notified
+//! immediately ([`crate::Inbox::lost`]). A connection attempt that times out does not cause that notification; the
+//! election timeout detects an unresponsive leader.
 //!
 //! Modules: `hello` (handshake), `incarnations` (detection of duplicate nodes), `peers` (the set of other
 //! nodes), `dialler` (one outgoing stream), `service` (incoming streams).

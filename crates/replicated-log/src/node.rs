@@ -76,7 +76,8 @@ pub struct Node {
     /// changed and a new event is due.
     told_leader: Option<u64>,
     told_removed: bool,
-    /// Highest log index at which another node has reported a membership without this node, or 0; see `removal`.
+    /// Other nodes report when their membership does not include this node. This is the highest log index of such a
+    /// membership, or 0 if there was no report; see `removal`.
     absent_at: u64,
     /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
     /// second proposal in the same term.

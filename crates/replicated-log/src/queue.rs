@@ -149,7 +149,7 @@ impl Queue {
         if state.proposals.len() >= MAX_QUEUED || state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(ProposeError::Full);
         }
-        // The log's thread empties the whole queue when it wakes, so only an input to an empty queue has to wake it.
+        // The log's thread sleeps only while the queue is empty, so only an input to an empty queue has to wake it.
         let was_idle = state.is_idle();
         state.bytes += bytes;
         state.proposals.push_back(proposal);

@@ -12,9 +12,9 @@ use crate::records::{
     KNOWN_MEMBER, NODE, entry_key,
 };
 
-/// Number that is added to the highest term found in the log entries if raft's hard state (term and vote) is lost. The
-/// repaired log must not reuse a term that agents may have seen already. The lost term can be only slightly higher than
-/// the terms of the entries, so this margin is enough.
+/// If raft's hard state (term and vote) is lost, the repair adds this number to the highest term of the log entries.
+/// The repaired log must not reuse a term that agents may have seen already. The lost term can be only slightly higher
+/// than the terms of the entries, so this margin is enough.
 const TERMS_SKIPPED: u64 = 1000;
 
 /// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts

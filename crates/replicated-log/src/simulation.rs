@@ -30,7 +30,7 @@ pub fn describe(message: &[u8]) -> String {
 /// it acknowledges.
 ///
 /// # Errors
-/// The store lacks some of them, or cannot be read.
+/// The store lacks the term, the vote or the entries, or cannot be read.
 pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
     let message = Message::decode(message).map_err(|error| error.to_string())?;
     let is_kept = is_kept(store, &message).map_err(|error| format!("{error:?}"))?;

@@ -183,9 +183,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns the maximum number of ticks counted per wake-up. If this thread stalls for longer (on the disk, the
-    /// application or the whole machine), it cannot process heartbeats either, so the stall must not count as silence
-    /// of the leader.
+    /// Returns the maximum number of ticks counted per wake-up. This thread can stall on a slow disk, a slow
+    /// application or a paused machine. It processes no heartbeats during a stall, so the stall must not count as
+    /// silence of the leader.
     fn ticks_at_once(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }

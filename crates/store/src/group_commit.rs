@@ -241,8 +241,8 @@ impl GroupCommit {
         }
     }
 
-    /// Writes a batch to RocksDB. If `mark` is set, also writes it as the sync marker, which records the sequence
-    /// number of the last durable write (see [`SYNCED_KEY`]).
+    /// Writes a batch to RocksDB. `mark`, if set, is the sequence number of the last durable write. It is added to the
+    /// batch and becomes the sync marker (see [`SYNCED_KEY`]).
     fn put(
         &self,
         batch: &Batch,

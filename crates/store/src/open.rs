@@ -89,7 +89,7 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
 }
 
 /// Returns whether a file of this name may come from `mkfs`, or from an interrupted creation of the database.
-/// RocksDB writes the file `CURRENT` last.
+/// RocksDB writes the file `CURRENT` last, so an interrupted creation does not leave that file.
 fn is_left_by_creation(name: &str) -> bool {
     matches!(name, "LOCK" | "LOG" | "IDENTITY" | "lost+found" | disk_space::RESERVE_NAME)
         || ["LOG.old.", "MANIFEST-", "OPTIONS-"].iter().any(|prefix| name.starts_with(prefix))

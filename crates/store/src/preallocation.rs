@@ -17,8 +17,8 @@ use crate::wal;
 /// Unit of `st_blocks`.
 const BLOCK: u64 = 512;
 
-/// Minimum number of preallocated bytes beyond the end of the log file for which the file is extended. The minimum is
-/// needed because every file has a few unused bytes in its last block.
+/// The log file is extended only if at least this many bytes are preallocated beyond its end. The minimum is needed
+/// because every file has a few unused bytes in its last block.
 const WORTHWHILE: u64 = 64 << 10;
 
 /// Sets the length of the newest write-ahead log file to the size that RocksDB has preallocated for it. This is safe

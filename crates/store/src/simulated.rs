@@ -60,7 +60,7 @@ impl Disk {
         self.state().unsynced.len()
     }
 
-    /// Simulates a power loss that only the oldest `kept` unsynced batches survive.
+    /// Simulates a power loss. The oldest `kept` unsynced batches survive, and the newer batches are lost.
     pub fn lose_power(&self, kept: usize) {
         let State { present, synced, unsynced, .. } = &mut *self.state();
         unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));

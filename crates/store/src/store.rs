@@ -182,8 +182,8 @@ impl Store {
         Ok(())
     }
 
-    /// Writes `batch` and syncs on the calling thread, also for other waiting writers. This saves two context
-    /// switches for a caller that would block anyway. On a full disk, blocks until there is space.
+    /// Writes `batch` and syncs on the calling thread. This saves two context switches for a caller that would block
+    /// anyway. The sync also covers the batches of other waiting writers. On a full disk, blocks until there is space.
     pub fn write_and_sync(&self, batch: Batch) -> Result<(), WriteError> {
         self.write_unsynced(batch)?.wait()
     }
@@ -202,7 +202,7 @@ impl Store {
     }
 
     /// Checks that there is enough disk space to accept and finish new work, such as a task launch. Costs one system
-    /// call. The check is only advice to the caller: the store still accepts writes when it fails.
+    /// call. The check is only advice to the caller: the store still accepts writes after a failed check.
     pub fn check_disk_space(&self) -> Result<(), Shortage> {
         simulated!(self, disk => disk.check_disk_space());
         self.group().check_disk_space()

@@ -398,7 +398,7 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
     }
     let end = log_length(dir.path());
     let cuts = (before..=end).step_by(13).chain(lengths.iter().copied());
-    // Test each cut twice: once the file ends at the cut, and once preallocated zeros follow.
+    // Test each cut twice: with the file ending at the cut, and with preallocated zeros after the cut.
     for (length, room) in cuts.flat_map(|length| [(length, 0), (length, 1 << 16)]) {
         let torn = TempDir::new().expect("a directory");
         copy_with_log_cut(dir.path(), torn.path(), length);

@@ -35,7 +35,7 @@ pub(crate) fn database() -> Options {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // After a power loss, the end of the write-ahead log may be partly written or zeroed. `PointInTime` recovers all
-    // records before the first damaged record, which include all synced writes. RocksDB's reuse of old log files
+    // records before the first damaged record, and therefore all synced writes. RocksDB's reuse of old log files
     // (`recycle_log_file_num`) stays off, because a reused file has stale records after its end.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);

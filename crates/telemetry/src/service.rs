@@ -120,8 +120,8 @@ impl Peer {
 pub struct Heartbeat(Option<(Interval, Arc<Peer>)>);
 
 impl Heartbeat {
-    /// Waits until the next heartbeat is due and sends it. Never returns without a watchdog. Poll this in each
-    /// iteration of the main loop. Cancel-safe.
+    /// Waits until the next heartbeat is due and sends it. If no watchdog is configured, waits forever. Poll this in
+    /// each iteration of the main loop. Cancel-safe.
     pub async fn due(&mut self) {
         match &mut self.0 {
             Some((ticks, peer)) => {

@@ -13,7 +13,7 @@ use webpki::EndEntityCert;
 /// room for duplicates, roots and cross-signed CAs.
 const INTERMEDIATES_MAX: usize = 16;
 
-/// Maximum total size of these certificates. A CA's certificate usually has 1 to 2 KiB.
+/// Maximum total size of the certificates besides the peer's own. A CA's certificate usually has 1 to 2 KiB.
 const INTERMEDIATES_BYTES_MAX: usize = 32 * 1024;
 
 /// Maximum number of steps in a search of all paths. A chain takes one step per CA. A cross-signed CA doubles the steps
@@ -57,7 +57,7 @@ pub(crate) fn bounded_intermediates<'a>(
             "the peer sent {bytes} bytes of CA certificates; the limit is {INTERMEDIATES_BYTES_MAX}"
         )));
     }
-    // The caller's verification reports a malformed certificate.
+    // If the peer's own certificate is malformed, the caller reports the error when it verifies the certificate.
     let Some(start) = Link::parse(certificate) else { return Ok(Vec::new()) };
     let (mut kept, mut links) = (Vec::new(), Vec::new());
     for intermediate in intermediates {
@@ -84,7 +84,7 @@ fn is_search_short(start: &Link, links: &[Link]) -> bool {
         let Some((head, mut path)) = pending.pop() else { break };
         path.push(head);
         for issuer in links.iter().filter(|link| link.subject == head.issuer) {
-            // webpki detects loops by the same rule.
+            // Detect loops as webpki does: skip an issuer whose subject and key are already on the path.
             if !path.iter().any(|seen| seen.subject == issuer.subject && seen.key == issuer.key) {
                 pending.push((issuer, path.clone()));
             }

@@ -15,7 +15,8 @@ use crate::chain::bounded_intermediates;
 
 /// Rejects chains that are expensive to search, and then makes the same checks as rustls' `WebPkiServerVerifier`.
 ///
-/// That verifier is not wrapped, because it cannot be built without roots, and some machines have no CA certificates.
+/// This type does not wrap `WebPkiServerVerifier`, which requires at least one root certificate. Some machines have no
+/// CA certificates.
 #[derive(Debug)]
 pub struct BoundedServerVerifier {
     roots: Arc<RootCertStore>,

@@ -2,7 +2,7 @@
 //!
 //! A `ContainerInfo` can say the same thing in two ways: with Mesos' fields, or with parameters of `docker run`.
 //! [`ContainerRequest`] has one form for both. Masters parse it to refuse a task early, and agents parse it to launch the
-//! task. Unsupported settings are refused by name.
+//! task. An unsupported setting is refused with an error that names the setting.
 
 mod capabilities;
 mod docker;
@@ -178,8 +178,8 @@ impl ContainerRequest {
         self.image.is_some() && !self.privileged
     }
 
-    /// Returns whether the container needs the same authorization as running as root, because it can affect the
-    /// host or other tenants whichever user it runs as.
+    /// Returns whether the container can affect the host or other tenants even if it runs as an ordinary user. Such a
+    /// container needs the same authorization as a container that runs as root.
     pub fn is_root_equivalent(&self) -> bool {
         let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
         // A nonzero `RLIMIT_RTPRIO` allows a real-time priority. CPU limits do not apply to real-time processes, so the

@@ -119,8 +119,9 @@ impl Resources {
         for (index, message) in messages.iter().enumerate() {
             let error = |fault| ResourceError { index, name: message.name.clone(), fault };
             let resource = Resource::from_proto(message).map_err(error)?;
-            // The list stores only the first copy of a volume, and `to_proto` repeats that copy. A large first copy
-            // followed by many small copies would make the result far larger than `messages`.
+            // Reject copies of a volume that differ. The list stores only the first copy, and `to_proto` repeats it. If
+            // a copy with long mount settings came before many short copies, the output would be far larger than
+            // `messages`.
             if all.has_conflicting_copy(&resource) {
                 return Err(error(ResourceFault::ConflictingCopy));
             }

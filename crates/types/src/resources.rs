@@ -114,8 +114,8 @@ impl Resources {
     /// Adds one resource of a list that is being parsed.
     ///
     /// # Errors
-    /// The merged amount, if it exceeds [`Scalar::MAX`]. Such a list could be written to the log or sent to an agent,
-    /// but not read again.
+    /// Fails with the merged amount if that amount exceeds [`Scalar::MAX`]. A list with such an amount could be written
+    /// to the log or sent to an agent, but not parsed again.
     pub(crate) fn try_insert(&mut self, resource: Resource) -> Result<(), Scalar> {
         if let (Ok(at), Value::Scalar(added)) = (self.position(&resource), &resource.value)
             && let Value::Scalar(held) = &self.list()[at].resource.value

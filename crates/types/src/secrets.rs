@@ -1,6 +1,6 @@
 //! Redaction of inline secrets. Only the task receives their values. In persisted or displayed messages a secret is
 //! *withheld*: it has type VALUE but no value. This form always means that Mezzo removed the value, because frameworks
-//! may not send it.
+//! are not allowed to send such a secret.
 
 use mezzo_proto::v1;
 

@@ -41,9 +41,10 @@ pub struct DetectorSettings {
     pub session_timeout: Duration,
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
-    /// Returns whether a master that ZooKeeper lists at this IP address is a candidate without verification; true by
-    /// default. Any other master is a candidate only if the `zk://` URL has a password, and only that password can
-    /// change the masters' path and the master's znode.
+    /// Returns whether a master that ZooKeeper lists at this IP address is a candidate without verification. The
+    /// default returns true for every address. If the function returns false, the master must pass verification: the
+    /// `zk://` URL must have a password, and changing the masters' path or the master's znode must require that
+    /// password.
     pub accepts_unverified: fn(IpAddr) -> bool,
 }
 

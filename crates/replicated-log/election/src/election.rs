@@ -15,8 +15,8 @@
 //!      └────────── gives up its place ◀─────────────┘
 //! ```
 //!
-//! A master's view of the leader only affects how long it waits. It campaigns even if it has not noticed the
-//! leader's failure, and a failed campaign never blocks other masters.
+//! The master with the first znode campaigns even if it has not noticed the leader's failure. If it still knows a
+//! leader, it only waits for a backoff first. A failed campaign never blocks other masters.
 
 #[cfg(test)]
 mod model;

@@ -20,7 +20,7 @@ use crate::announcement::NodeName;
 pub(crate) enum ZnodeOwner {
     /// The znode was created by this master in its current ZooKeeper session.
     Us,
-    /// Created by this master in an earlier session, judging by the address in the znode.
+    /// The znode contains this master's address, so this master is assumed to have created it in an earlier session.
     FormerUs,
     Other,
 }

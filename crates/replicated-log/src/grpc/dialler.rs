@@ -22,9 +22,9 @@ use crate::transport::Inbox;
 /// Number of messages buffered for the connection.
 const SENDING: usize = 16;
 
-/// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial delay is short in
-/// order to detect a dead peer early: only a refused connection shows that the peer's process is gone, and a dying
-/// process may still accept the first attempt.
+/// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial delay is short, so
+/// that a dead peer is detected early. Only a refused connection shows that the peer's process is gone. A dying process
+/// may still accept the first attempt, so the second attempt must follow soon.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LAST: Duration = Duration::from_millis(128);
 /// Reconnect delay after a rejected handshake.

@@ -85,8 +85,8 @@ impl LocalIdentity {
     }
 }
 
-/// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and
-/// the remedy. Passes a reported absence from the membership to the log.
+/// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and the
+/// remedy. If the peer reports that this node is not a member of the group, passes that report to the log.
 pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     LocalIdentity::of(inbox).check(hello)?;
     let from = hello.from;

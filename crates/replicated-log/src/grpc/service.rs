@@ -26,8 +26,9 @@ pub fn service(inbox: Inbox) -> ReplicatedLogServer<impl ReplicatedLog> {
 /// Timeout between two snapshot frames.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Capacity of the channel for the responses on one stream. Three responses do not wait for space: this node's `Hello`,
-/// a second `Hello` once this node learns its group id, and a final error. Reports of the caller's absence wait.
+/// Capacity of the channel for the responses on one stream. Three responses are sent without waiting for space: this
+/// node's `Hello`, a second `Hello` once this node learns its group id, and a final error. A `Hello` that tells the
+/// calling node that it is not a member waits for space.
 const ANSWERS: usize = 4;
 
 /// Error text for a process whose log has stopped.
@@ -109,8 +110,9 @@ async fn listen(
             }
             // Cancel-safe: a cancelled `changed` does not mark the membership as seen.
             Ok(()) = membership.changed() => continue,
-            // Report the caller's absence from the membership on the caller's own stream, because this node may no
-            // longer have a connection to a removed node. Cancel-safe: the report stays due until it is sent.
+            // Tell the calling node that it is not a member. Use the stream that the calling node opened, because this
+            // node may no longer have its own connection to a removed node. Cancel-safe: `reported_at` changes only
+            // when the report is sent.
             Ok(place) = answers.reserve(), if absent_at > reported_at => {
                 reported_at = absent_at;
                 place.send(Ok(hello(inbox, said.from)));

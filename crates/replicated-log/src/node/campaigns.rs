@@ -6,8 +6,8 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// Divisor of the election timeout. If the leader is lost and another node has already asked for this node's vote, this
-/// node delays its own campaign by that fraction of the timeout, so that the other node can win first.
+/// If the leader is lost and another node has already asked for this node's vote, this node delays its own campaign, so
+/// that the other node can win first. The delay is the election timeout divided by this number.
 const CAMPAIGN_DELAY_DIVISOR: usize = 50;
 
 impl Node {

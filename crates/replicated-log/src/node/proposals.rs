@@ -7,8 +7,8 @@ use crate::effect::{Effect, Emit};
 use crate::event::{DropReason, LogEvent};
 use crate::queue::Proposal;
 
-/// Maximum bytes and number of uncommitted proposals on a leader; further proposals are dropped. Proposals cannot pile
-/// up for long, because a leader without a majority steps down within two election timeouts.
+/// Maximum total size and number of uncommitted proposals on a leader; further proposals are dropped. Proposals cannot
+/// pile up for long, because a leader without a majority steps down within two election timeouts.
 pub(super) const UNCOMMITTED_BYTES: u64 = 128 << 20;
 const UNCOMMITTED_PROPOSALS: usize = 1 << 18;
 

@@ -1,11 +1,11 @@
 //! Detects that this node was removed from the group.
 //!
 //! Raft stops replicating to a node as soon as the leader applies the node's removal, so the node may never see the
-//! removal committed. Other nodes therefore report the log index of their membership if it does not include this node.
+//! removal committed. Another node therefore reports the log index of its member list if the list lacks this node.
 //!
-//! Node ids are not reused, so a node is a member for one range of log indexes. This node's own membership lies in
-//! that range. A reported index is either before the range (the sender is stale) or after it (this node was removed).
-//! Comparing the two indexes tells the cases apart. Reports are not stored, because every handshake repeats them.
+//! Node ids are not reused, so a node is a member for one range of log indexes. The index of this node's own member
+//! list lies in that range. A lower reported index therefore means that the sender's list is stale, and a higher index
+//! means that this node was removed. Reports are not stored, because every handshake repeats them.
 
 use raft::StateRole;
 

@@ -6,7 +6,7 @@ use mezzo_proto::v1::volume::source::{Type, sandbox_path};
 use super::{ContainerError, ContainerRequest, ImageRequest};
 use crate::validate_container_path;
 
-/// Maximum number of volumes of a container. Each volume is an open file while the container starts.
+/// Maximum number of volumes of a container. Each volume takes a file descriptor while the container starts.
 const VOLUMES_MAX: usize = 128;
 /// Maximum number of image volumes per container. The limit is low, because each image must be pulled and mounted.
 const IMAGE_VOLUMES_MAX: usize = 16;
@@ -29,7 +29,7 @@ pub struct VolumeRequest {
 pub enum VolumeSource {
     /// An absolute path of the host.
     HostPath(String),
-    /// A relative path in the sandbox, which may be that of a persistent volume. A missing directory is created.
+    /// A relative path in the sandbox. It may refer to a persistent volume. A missing directory is created.
     SandboxPath(String),
     /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
     Named(String),

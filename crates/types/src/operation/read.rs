@@ -234,7 +234,8 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
         if disk.persistence.is_none() && disk.source.is_none() {
             return Err(Fault::EmptyDisk { field, resource: resource.to_string() });
         }
-        // Comparisons ignore `volume`, so RESERVE and UNRESERVE would otherwise attach it to the agent's disk.
+        // Refuse mount settings (`disk.volume`) on a disk that is not a persistent volume. Resource comparisons ignore
+        // these settings, so RESERVE and UNRESERVE would attach them to the agent's disk.
         if disk.persistence.is_none() && disk.volume.is_some() {
             return Err(Fault::MountWithoutVolume { field, resource: resource.to_string() });
         }

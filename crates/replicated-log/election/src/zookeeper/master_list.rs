@@ -168,7 +168,8 @@ impl Watcher {
         Ok(())
     }
 
-    /// Returns whether the client may connect to the master at `address`. `path` and `stat` belong to the master's znode.
+    /// Returns whether the client may connect to the master at `address`. `path` and `stat` are the path and the
+    /// metadata of the master's znode.
     async fn accepts(
         &self,
         client: &Client,

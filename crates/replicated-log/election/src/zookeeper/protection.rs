@@ -82,9 +82,10 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
 /// Returns whether only the password of `url` can change the masters' path and the master's znode at `path`. `read` is
 /// the znode's metadata from the time when its content was read.
 ///
-/// Returns false without a password. An attacker can lock an open path with another password, and ZooKeeper hides the
-/// hashes that would tell the two ACLs apart. The parents of the path need no check: an attacker who replaces the path
-/// lacks the hash too, and so cannot create the expected ACL.
+/// Returns false if `url` has no password. Without a password, the client cannot tell the masters' ACL from the ACL of
+/// an attacker who has locked the path with another password, because ZooKeeper hides the password hashes in ACLs. The
+/// parents of the path need no check: an attacker who replaces the path does not know the hash of the masters'
+/// password, and so cannot create the expected ACL.
 pub(super) async fn verify(
     client: &Client,
     url: &ZooKeeperUrl,
