@@ -279,8 +279,8 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
         warn_unless_private(&path);
     }
     if url.user().is_none() && !is_encrypted {
-        // `--insecure` does not override this rule, because all masters with remote peers and without TLS have that
-        // flag.
+        // `--insecure` does not waive the ZooKeeper password. Every master that has remote peers and no TLS needs that
+        // flag anyway, so the check would never apply to those masters.
         if flags.access.can_authenticate() {
             return Err(MasterError::NoZooKeeperPassword);
         }

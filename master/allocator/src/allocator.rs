@@ -264,7 +264,8 @@ pub struct AllocatorConfig {
     /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,
     /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that time,
-    /// one agent is withheld from all other frameworks until enough is free on it. `None` disables this.
+    /// one agent is withheld from all other frameworks until the agent has enough free resources for such an offer.
+    /// With `None`, no agent is withheld.
     pub hold_back: Option<Duration>,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,

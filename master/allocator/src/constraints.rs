@@ -20,8 +20,8 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Converts the size of compiled regular expressions to the unit of the allocator's work limit, the *check* (trying one
-/// agent for one framework). Matching an expression of this many bytes takes about as long as one check.
+/// Matching a compiled regular expression of this many bytes takes about as long as one *check*. A check tests whether
+/// one agent can be offered to one framework, and is the unit of the allocator's work limit.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -41,7 +41,7 @@ pub struct Claim {
     pub standing: ClaimStanding,
     /// Weight of the role.
     pub weight: f64,
-    /// The framework's dominant resource, and the fraction of the cluster's total that it holds, from 0 to 1.
+    /// The framework's dominant resource, and the framework's share of that resource in the cluster, from 0 to 1.
     pub dominant: Option<(ResourceName, f64)>,
     /// Resources held in offers, tasks and executors.
     pub held: Quantities,

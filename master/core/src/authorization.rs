@@ -28,7 +28,8 @@ pub(crate) fn put_principal(
 }
 
 /// Checks whether the operator `principal` may kill the tasks of `framework`, which is `None` if the framework is
-/// unknown. An operator that may neither end nor view the framework gets the same denial as for an unknown framework.
+/// unknown. An operator that may neither tear down nor view the framework gets the same denial as for an unknown
+/// framework.
 pub(crate) fn may_kill_tasks(
     acls: &Acls,
     principal: Option<&str>,
@@ -96,8 +97,8 @@ impl Framework {
         self.may_run_as(acls, user, executor.container.as_ref())
     }
 
-    /// Checks whether the framework may run a task as `user`. A container with the privileges of root needs the
-    /// permission for root, whichever user it names.
+    /// Checks whether the framework may run a task as `user`. If the container has the privileges of root, the
+    /// framework needs the permission to run tasks as root, regardless of `user`.
     fn may_run_as(
         &self,
         acls: &Acls,
@@ -179,7 +180,8 @@ fn may_destroy(
     // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal regardless of
     // their creator, so the request could name a false creator.
     let known = total.iter().find(|own| own.is_alike(volume)).or_else(|| {
-        // A caller that may create the volume can learn from a CREATE that the volume is missing.
+        // The volume does not exist. Do not hide that from a caller that may create the volume, because a CREATE would
+        // reveal it anyway. For such a caller, check the creator that the request names.
         let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
         acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
     });

@@ -34,8 +34,8 @@ pub enum Effect {
     View(Box<ViewChange>),
     /// Write a record to the audit log.
     Audit(Box<Decision>),
-    /// Stop leading and exit with this error message. Used when too many agents did not reregister after a failover to
-    /// safely mark them all unreachable.
+    /// Stop leading and exit with this error message. Used after a failover if so many agents have not reregistered
+    /// that marking them all unreachable would be unsafe.
     Halt(String),
 }
 
@@ -195,8 +195,8 @@ pub enum ViewChange {
     TaskDelta(TaskDelta),
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
-    /// A task keeps running, and keeps its resources, while its agent shuts down its removed framework. If the view
-    /// already has the task, the name and the user come from that entry.
+    /// A task's framework was removed, but the task keeps running and holds its resources until the agent has shut it
+    /// down. If the view already has the task, the view keeps the name and the user that it has stored.
     OrphanTask(v1::Task),
     /// The master no longer waits for the tasks of a removed framework on this agent.
     OrphanTasksRemoved { framework: FrameworkId, agent: AgentId },

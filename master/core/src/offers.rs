@@ -259,8 +259,8 @@ impl Master {
         }
     }
 
-    /// Rescinds an offer that was not answered within `--offer-timeout`. Without the filter, the framework would get
-    /// the resources back at once for as long as it has the lowest share.
+    /// Rescinds an offer that was not answered within `--offer-timeout`. Also sets a decline filter. Otherwise the
+    /// framework would be offered the same resources again at once, for as long as it has the lowest share.
     pub(crate) fn offer_timeout(&mut self, now: Now, id: &OfferId) {
         self.rescind_with_filter(now, id, Some(DEFAULT_REFUSE));
     }

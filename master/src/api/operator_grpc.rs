@@ -100,8 +100,8 @@ impl Operator for Api {
         }
     }
 
-    /// Issues a token to any principal. The token only authenticates the caller; the agent authorizes each
-    /// request.
+    /// Issues a token with which the caller can call an agent. No permission is needed, because the token only
+    /// authenticates the caller; the agent authorizes each request.
     async fn issue_agent_token(
         &self,
         request: Request<IssueAgentTokenRequest>,

@@ -93,7 +93,7 @@ struct PendingCall {
 
 impl PendingCall {
     /// Waits for the result and queues it, unless the leader loop has ended. Frees the call's memory even if the client
-    /// does not read.
+    /// does not read the result.
     async fn finish(self) {
         let PendingCall { seq, begun, held, slot } = self;
         let Ok(result) = begun.answer().await else { return };

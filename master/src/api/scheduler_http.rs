@@ -122,7 +122,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(stream(subscription, accepted));
     }
-    // Mesos checks `Accept` for this call too, although its response no longer has a body.
+    // Mesos checks `Accept` for RECONCILE_OPERATIONS too, although the response to that call has no body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }

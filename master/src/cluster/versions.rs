@@ -10,8 +10,8 @@ use crate::leader::handle::Handle;
 /// Retry interval after the core has refused to record the versions, which happens only when the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Passes the release and registry format version that each master announces to the leader's core, again after every
-/// change. Runs until this master loses the leadership.
+/// Tells the leader's core which release and registry format version each master has announced. Does so at the start
+/// and whenever an announcement changes. Runs until this master loses the leadership.
 pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
     let mut hearing = masters.watch_announcements();
     loop {

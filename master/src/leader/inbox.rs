@@ -15,9 +15,9 @@ use tokio::sync::mpsc;
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
 
-/// Maximum memory of one caller's waiting calls. The content of a large call does not count here, because the global
-/// request memory budget limits it. Limiting connections would not bound this memory, because a call stays queued after
-/// its client disconnects.
+/// Maximum memory of one caller's waiting calls. A limit on connections would not bound this memory, because a call
+/// stays queued after its client disconnects. The content of a large call is not counted here, because the global
+/// request memory budget already limits it.
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;

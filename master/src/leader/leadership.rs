@@ -174,7 +174,7 @@ impl Drop for AbortOnDrop {
 pub(crate) fn master_info(flags: &Flags, node: &NodeIdentity, cluster_id: &str) -> v1::MasterInfo {
     use v1::master_info::capability::Type::{AgentDraining, AgentUpdate, QuotaV2};
     let reached = node.reached;
-    // Mesos stores the IPv4 address as the bytes lie in memory: network order read little-endian.
+    // Mesos takes the bytes of the IPv4 address in network order, and reads them as a little-endian integer.
     let ip = match reached.ip() {
         std::net::IpAddr::V4(ip) => u32::from_le_bytes(ip.octets()),
         std::net::IpAddr::V6(_) => 0,

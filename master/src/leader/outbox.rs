@@ -16,8 +16,8 @@ pub(crate) enum Destination {
     /// only after the task's removal from the registry is committed. The master delays removals to batch them, so in
     /// the normal queue the acknowledgement would hold up the messages behind it.
     ///
-    /// The acknowledgement still follows earlier kills of the task and precedes a later launch with the same id, because
-    /// the outbox releases the messages of both queues in the order of their log positions.
+    /// The outbox releases the messages of both queues in the order of their log positions. So the acknowledgement is
+    /// still sent after earlier kills of the task, and before a later launch with the same task id.
     Removals(LinkId),
     Request(RequestId),
 }
@@ -147,7 +147,7 @@ mod tests {
             (removals, 3, "acknowledge t"),
             (B, 4, "launch t"),
         ];
-        // Either queue can be the first to wait.
+        // Run once with the first message in the `Removals` queue, and once with the first message in the normal queue.
         for messages in [&messages[..], &messages[1..]] {
             let mut outbox = Outbox::default();
             let mut expected = Vec::new();

@@ -18,8 +18,8 @@ use super::task::TaskEntry;
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Size of the data of a typical event, in bytes. The limits on the number of events bound the memory of such events,
-/// so only the bytes beyond this size count towards the limits on memory.
+/// Size of the data of a typical event, in bytes. Only an event's bytes beyond this size count towards the memory
+/// limits. The limits on the number of events already bound the remaining bytes.
 const ORDINARY_BYTES: usize = 1024;
 
 /// Data of an event. It is cheap to record, because encoding happens outside the leader loop.
@@ -44,7 +44,7 @@ pub(super) enum EventData {
 }
 
 impl EventData {
-    /// Estimates the memory that the event keeps in use after the view has changed again, in bytes.
+    /// Estimates the bytes of memory that the event keeps alive once the view no longer shares the event's data.
     fn bytes(&self) -> usize {
         match self {
             EventData::TaskAdded { task, .. } => task.size(),

@@ -132,8 +132,9 @@ impl View {
         frameworks.iter().chain(&completed).map(|framework| framework.figures()).collect()
     }
 
-    /// Returns metric values for roles with frameworks, resources or a quota; empty if there are more than
-    /// `most` roles, or if the names of the roles and their ancestors are longer than those of `most` flat roles can be.
+    /// Returns metric values for roles with frameworks, resources or a quota. The result is empty if there are more
+    /// than `most` roles, or if the names of all roles and their ancestors total more than `most * ROLE_BYTES_MAX`
+    /// bytes.
     pub(crate) fn role_figures(&self, most: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
             let state = self.lock();

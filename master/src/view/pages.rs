@@ -35,8 +35,8 @@ pub(super) const FORMS: usize = 5;
 
 /// An element of a list. Must be cheap to clone.
 pub(super) trait Entry: Clone {
-    /// Returns the protobuf encoding. An entry either encodes itself into `scratch`, which is empty, or returns bytes
-    /// that it stores.
+    /// Returns the protobuf encoding. An entry either encodes itself into the empty buffer `scratch`, or returns an
+    /// encoding that it already holds.
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8];
     /// Appends the entry's JSON in this form. Appends nothing if the form does not include this kind of entry.
     fn json(&self, form: Form, out: &mut Vec<u8>);

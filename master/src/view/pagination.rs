@@ -115,13 +115,13 @@ impl Snapshot {
     }
 }
 
-/// The entries with the lowest keys after the previous page. Holds one key more than fits on the page, which shows that
-/// another page follows.
+/// The entries for one page: those with the lowest keys after the previous page. Holds up to one key more than fits on
+/// the page. If that extra key is present, another page follows.
 struct Selection<'a, T> {
     after: Option<Key<'a>>,
     size: usize,
-    /// Entries with the number of their protobuf field. A key has several entries if a framework has reused a task id.
-    /// These entries stay on one page, because a token cannot point between them.
+    /// Entries by key, each paired with the number of its protobuf field in the response. A key has several entries if
+    /// a framework has reused a task id. These entries stay on one page, because a token cannot point between them.
     entries: BTreeMap<Key<'a>, Vec<(u32, &'a T)>>,
 }
 

@@ -29,8 +29,8 @@ use super::role::Roles;
 /// subscribers are disconnected to bound the memory.
 const EVENTS_MAX: usize = 1 << 19;
 
-/// Maximum memory of large unpublished events, in bytes. A framework can cause such events faster than the master
-/// encodes them. At the limit, all subscribers are disconnected.
+/// Limit on the sum of `excess_bytes` (memory beyond an event's ordinary size) over the unpublished events. A framework
+/// can cause large events faster than the master encodes them. At the limit, all subscribers are disconnected.
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
 /// Limits on the history of completed frameworks and tasks.

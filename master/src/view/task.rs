@@ -29,8 +29,8 @@ const USER: u64 = 14;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
 
-/// Maximum number of statuses per task, one per state change. Only a flapping task has more; its oldest are
-/// dropped.
+/// Maximum number of stored statuses per task. One status is stored per state change, so only a flapping task exceeds
+/// the limit. Its oldest statuses are then dropped.
 const STATUSES_MAX: usize = 16;
 
 /// Maximum total size of a task's stored statuses, excluding the newest status. These older statuses need their own

@@ -136,8 +136,8 @@ impl Viewer {
 }
 
 impl Snapshot {
-    /// Iterates over the orphan tasks that `viewer` may see; over all of them if it is `None`. The ACLs need the
-    /// framework's user, so a task is hidden if the history lacks its framework.
+    /// Iterates over the orphan tasks that `viewer` may see, or over all orphan tasks if `viewer` is `None`. The ACLs
+    /// need the framework's user, so a viewer cannot see a task whose framework is not in the history.
     pub(super) fn visible_orphan_tasks(
         &self,
         viewer: Option<&Viewer>,

@@ -24,7 +24,8 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 const UNICODE_WORK_MAX: usize = 1024;
 
 /// Units of parsing work (see `UNICODE_WORK_MAX`) for one case-insensitive Unicode character class. Such a class is
-/// expensive, because the parser looks up the case variants of each of its up to a million characters.
+/// expensive, because the parser looks up the case variants of every character in the class. A class can have a million
+/// characters.
 const CASE_FOLDING_WORK: usize = 64;
 
 /// Parsing this many bytes of a Unicode regular expression counts as one unit towards `UNICODE_WORK_MAX`.

@@ -1,9 +1,9 @@
 //! Cache of the answers to "does this decline filter block this offer?".
 //!
 //! To make an offer, the allocator tries one framework and role after another, and cannot pause that search. Tens of
-//! thousands of their decline filters can share the same long list of declined resources. The cache compares each
-//! stored list with the offer only once. The comparisons therefore take time in proportion to the total size of the
-//! stored lists, which `filter_budget` limits.
+//! thousands of decline filters can share the same long list of declined resources. The cache compares each stored list
+//! with the offer only once. The comparisons therefore take time in proportion to the total size of the stored lists,
+//! which `filter_budget` limits.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ const BYTES_PER_CHECK: usize = 1024;
 /// Maximum number of offers whose results are cached.
 const OFFERS_MAX: usize = 64;
 
-/// Remembers whether a list of declined resources contains an offer. Both lists are identified by their memory
-/// addresses, so the results are valid only until a decline filter changes.
+/// Remembers whether a list of declined resources contains all resources of an offer. The list and the offer are
+/// identified by their memory addresses, so the results are valid only until a decline filter changes.
 #[derive(Default)]
 pub(super) struct FilterCache {
     /// Maps the address of an offer's resource list to a clone of that list and to the comparison results, which are

@@ -2,8 +2,8 @@
 //!
 //! Resources that are freed in small pieces are offered in small pieces, so a framework that needs half an agent could
 //! wait forever. If a framework is skipped for some time only because offers are too small, an agent is held back for
-//! it. The agent is offered to no other framework until enough is free, the framework stops waiting, or a timeout
-//! expires. After a timeout, another agent is tried.
+//! it. The agent is offered to no other framework until it has enough free resources, the framework stops waiting, or a
+//! timeout expires. After a timeout, another agent is tried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,8 +41,8 @@ impl HoldBack {
         HoldBack { limit, ..HoldBack::default() }
     }
 
-    /// Records that the client (a framework in a role) was skipped because too little is free on an agent whose total
-    /// would suffice. Returns whether the agent is now held back for the client.
+    /// Records that the client (a framework in a role) was skipped because the agent has too few free resources,
+    /// although the agent's total resources would suffice. Returns whether the agent is now held back for the client.
     pub(super) fn record_shortfall(
         &mut self,
         now: Now,

@@ -13,8 +13,9 @@ use super::memory::list_bytes;
 /// have the same hash. Even then, a lookup takes only microseconds.
 const ROLES: usize = 4096;
 
-/// Maximum memory of a cached list, in bytes. The cache keeps a list after its reservations and its role are gone, and
-/// no principal is charged for that. A typical list takes less than 1 KiB.
+/// Maximum memory of a cached list, in bytes. The limit is needed because a list stays in the cache after its
+/// reservations and its role are gone, and its memory counts against no principal's budget. A typical list takes less
+/// than 1 KiB.
 const LIST_BYTES_MAX: usize = 16 << 10;
 
 /// The last offered resources of each role, in two forms: without and with `allocation_role` set. The cache usually

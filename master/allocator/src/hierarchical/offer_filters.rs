@@ -16,11 +16,11 @@ use super::filter_cache::FilterCache;
 use super::roles::NodeId;
 
 /// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
-/// keeps declining different combinations. The decline filter that expires first is evicted.
+/// keeps declining different combinations. At the limit, a new filter replaces the filter that expires first.
 const PER_PAIR: usize = 8;
 
-/// To save memory, a new decline filter shares its resource list with an existing filter that has an equal list. This
-/// many filters before and after its position in the agent's list are searched for such a match.
+/// To save memory, a new decline filter shares its resource list with an existing filter that has an equal list. The
+/// search for such a match covers this many of the agent's filters on each side of the new filter.
 const NEIGHBOURS: usize = 8;
 
 struct OfferFilter {

@@ -189,9 +189,9 @@ impl HierarchicalAllocator {
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
-    /// It can stop if the role of `client` has reached its quota limit, because such roles sort last. Two cases are
-    /// excepted, because a role at its limit might still get an offer: the agent has free reserved, revocable or shared
-    /// resources, or some framework sets its own minimum offer size.
+    /// It can stop if the role of `client` has reached its quota limit, because such roles sort last. But the search
+    /// must continue in two cases, in which such a role might still get an offer: the agent has free reserved,
+    /// revocable or shared resources, or some framework sets its own minimum offer size.
     fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0

@@ -8,9 +8,9 @@
 //! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
 //!   receive the unmet part of its own guarantee.
 //!
-//! When a role drops below its limit again, all free resources are considered for the role. The allocator also remembers
-//! the agents whose resources it withheld for guarantees. When more resources become free, it tries to offer these
-//! agents again, a few at a time.
+//! When a role's consumption drops below its limit again, all free resources are considered for the role. The allocator
+//! also remembers the agents whose resources it withheld for guarantees. When more resources become free, it tries to
+//! offer these agents again, a few at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -477,8 +477,8 @@ impl Quotas {
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// Lets `woken` requeue up to `WOKEN_PER_PASS` agents again whose resources were withheld for quota guarantees.
-    /// Called after each allocation pass.
+    /// Resets the number of agents that `woken` may put back into the work queue to `WOKEN_PER_PASS`. Called after each
+    /// allocation pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }

@@ -278,7 +278,7 @@ impl RoleTree {
     }
 
     /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its ancestors. `new` is true
-    /// if these are the client's first resources on their agent.
+    /// if the client held nothing before on the agent that these resources belong to.
     pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         self.walk_up(client, |node| node.held.add(held));
@@ -299,7 +299,7 @@ impl RoleTree {
     }
 
     /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and to its ancestors. `last`
-    /// is true if these were the client's last resources on their agent.
+    /// is true if the client now holds nothing on the agent that these resources belong to.
     pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, last: bool) {
         self.spread(client, |spread| spread - u32::from(last));
         self.walk_up(client, |node| node.held.subtract(held));

@@ -1,8 +1,8 @@
 //! The work queue for allocation passes.
 //!
 //! An agent whose resources changed is considered for all clients (frameworks in roles). If only a client's preferences
-//! changed, only that client is considered, because the other clients have already declined the free resources or
-//! cannot use them. The cost of an event therefore depends on what it affects, not on the number of agents times
+//! changed, the agents are considered for that client alone. The other clients have already declined the free resources
+//! or cannot use them. The cost of an event therefore depends on what it affects, not on the number of agents times
 //! frameworks.
 
 use std::collections::BTreeMap;

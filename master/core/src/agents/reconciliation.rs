@@ -108,7 +108,8 @@ impl Master {
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
-            // The agent has the task, so its updates must count even if it has lost the position of its last launch.
+            // The master ignores a task's updates if its launch has a higher sequence number than the last launch that
+            // the agent received. The agent may have lost that number, but it has the task, so lower the task's number.
             task.launch = task.launch.min(back.last);
             task.unreachable_since_unix_ns = None;
             task.holds_resources = !mezzo_types::is_terminal(state);

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 /// Number of bytes that the subscriptions of one principal may write until the disk has space again.
 const BYTES_MAX: usize = 256 << 10;
 
-/// Estimated size of a log entry and a record, without the `FrameworkInfo` in them.
+/// Estimated bytes that a subscription writes besides the `FrameworkInfo`: the rest of its log entry and of the
+/// framework's registry record.
 const OVERHEAD_BYTES: usize = 256;
 
 /// The bytes that the subscriptions of each principal have written since the disk became full.

@@ -184,8 +184,9 @@ impl Master {
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
     }
 
-    /// Records the first subscription of an unclaimed framework. Also makes `principal` the owner of a framework that
-    /// has no owner, because it is unclaimed or subscribed before authentication was enabled.
+    /// Records the first subscription of an unclaimed framework, which is known only from an agent's report. Also makes
+    /// `principal` the owner if the framework has no owner. That is the case if the framework is unclaimed, or if it
+    /// subscribed before authentication was enabled.
     fn claim(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
         let has_new_owner = principal
             .as_deref()

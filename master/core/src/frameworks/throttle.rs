@@ -1,8 +1,8 @@
 //! Rate limits for framework calls: how fast the calls of a principal are processed, and how many may be queued.
 //!
 //! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`), applied to calls. Mesos
-//! throttles only messages from the old drivers, not HTTP frameworks. Here a queued call is answered after it has been
-//! processed.
+//! throttles only messages from the old drivers, not HTTP frameworks. Mezzo replies to a queued call only after it has
+//! processed the call.
 
 use std::collections::{BTreeMap, VecDeque};
 

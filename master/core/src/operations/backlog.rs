@@ -44,7 +44,8 @@ struct Load {
 
 impl Backlog {
     /// Checks that the principal may send an operation of this kind to the agent now. Only the operations that are
-    /// already pending count towards the limits, so that even a single operation above a limit can succeed.
+    /// already pending count towards the limits. The new operation does not, so it can succeed even if it exceeds a
+    /// limit on its own.
     pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), String> {
         let Some(load) = self.by_principal.get(principal.unwrap_or_default()) else {
             return Ok(());

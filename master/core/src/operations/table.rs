@@ -43,7 +43,7 @@ pub(crate) struct OperationsOfFramework {
 }
 
 impl OperationsOfAgent {
-    /// Returns the size of one copy of each of these operations, in bytes. The master stores [`COPIES`] copies.
+    /// Returns the total size of these operations in bytes, counting each once. The master stores [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.values().sum()
     }
@@ -86,7 +86,7 @@ impl OperationsOfAgent {
 }
 
 impl OperationsOfFramework {
-    /// Returns the size of one copy of each of these operations, in bytes. The master stores [`COPIES`] copies.
+    /// Returns the total size of these operations in bytes, counting each once. The master stores [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -39,7 +39,7 @@ fn log_bytes(command: &OperatorCommand) -> usize {
                 let each = window.unavailability.encoded_len() + FRAME;
                 total(&window.machine_ids) + each * window.machine_ids.len()
             });
-            // Both copies of a hostname are in lowercase, which can make a non-ASCII name longer by half.
+            // Both copies of a hostname are converted to lowercase, which can make a non-ASCII name up to 50% longer.
             let ids = schedule.windows.iter().flat_map(|window| &window.machine_ids);
             let growth = ids.map(|id| id.hostname()).filter(|name| !name.is_ascii()).map(str::len);
             schedule.encoded_len() + machines.sum::<usize>() + growth.sum::<usize>()

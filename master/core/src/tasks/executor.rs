@@ -171,7 +171,8 @@ impl Master {
         roles
     }
 
-    /// Returns an executor's allocation role: from its resources, else from its tasks, else a role of its framework.
+    /// Returns an executor's allocation role. Uses the first of these that exists: the role in its resources, the role
+    /// of its tasks, its framework's first role, and `*`.
     fn role_of_executor(
         &self,
         key: &ExecutorKey,

@@ -52,8 +52,8 @@ pub(crate) fn reported_resources(
 
 impl Master {
     /// Returns the agent's resources that newly reported tasks and executors may use. Omits range resources, such as
-    /// ports, once the master stores too many ranges from this agent's earlier reports. Otherwise an agent could
-    /// accumulate ranges by registering repeatedly, staying within the limit for one registration each time.
+    /// ports, once the master stores too many ranges from this agent's earlier reports. Otherwise an agent could bypass
+    /// the limit on ranges per registration by registering repeatedly.
     pub(crate) fn reportable_resources(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::new() };
         let tasks = agent.tasks().iter().filter_map(|key| self.frameworks.task(&key.0, &key.1));

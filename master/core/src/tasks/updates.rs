@@ -45,8 +45,9 @@ impl Master {
             self.answer_stray(link, &framework, &id, status.uuid);
             return;
         };
-        // An update of an earlier task with this id can cross the launch. Applying it would end the new task on the
-        // master only, and the task would run on unseen while its resources are offered again.
+        // If the agent sent the update before it received this task's launch, the update is about an earlier task with
+        // the same id. Applying it could end the new task on the master only: the task would keep running on the agent
+        // while its resources are offered again.
         if update.last_launch.is_some_and(|last| task.launch > LaunchPosition::from(last)) {
             self.statistics.updates_invalid += 1;
             return;

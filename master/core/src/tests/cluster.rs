@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
     pub(crate) registry: Registry,
     pub(crate) log: Vec<Command>,
     pub(crate) events: BTreeMap<StreamId, Vec<Event>>,
-    /// The log position that the latest event of each stream waits for.
+    /// For each stream, the log position that must be committed before the stream's latest event is sent.
     pub(crate) latest_after: BTreeMap<StreamId, Position>,
     pub(crate) closed_streams: Vec<StreamId>,
     pub(crate) to_agents: BTreeMap<LinkId, Vec<(ToAgent, Position)>>,
@@ -102,8 +102,8 @@ fn known(master: &Master) -> String {
     known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     known += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     known += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
-    // Include each role's quota consumption in the comparison. Even a new leader has it, because it counts the tasks
-    // and reservations of agents that have not reregistered yet.
+    // Include each role's quota consumption in the comparison. Even a new leader knows the consumption, because the
+    // tasks and reservations of agents that have not reregistered yet count towards the quota.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
         known += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));

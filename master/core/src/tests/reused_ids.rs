@@ -1,4 +1,4 @@
-//! Tests of status updates that cross the launch of a new task with the same id.
+//! Tests of a task's status updates that arrive after the master has launched a new task with the same id.
 
 use std::time::Duration;
 

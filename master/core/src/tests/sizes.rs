@@ -88,10 +88,11 @@ fn refuses_oversized_operator_commands() {
     assert!(command > 4_000_000 && command <= COMMAND_BYTES_MAX, "{command} bytes");
 }
 
-/// Regression test: the master applied such a schedule in memory, but could not write it to the log.
+/// Regression test: a schedule became too large when its hostnames were converted to lowercase. The master applied the
+/// schedule in memory, but could not write it to the log.
 #[test]
 fn refuses_schedule_that_is_too_large_in_lowercase() {
-    // This letter has two bytes, and three bytes in lowercase.
+    // In UTF-8, `İ` takes two bytes, but its lowercase form takes three.
     let machine = v1::MachineId { hostname: Some("İ".repeat(1_500_000)), ip: None };
     let windows = vec![Window { machine_ids: vec![machine], ..Window::default() }];
     let refused = order(&mut Cluster::new(), OperatorCommand::UpdateSchedule(Schedule { windows }));

@@ -19,7 +19,7 @@ pub(crate) struct Context<'a> {
     pub(crate) principal: Option<&'a str>,
     /// The agent's total resources, as they will be once all pending operations are applied.
     pub(crate) total: &'a Resources,
-    /// Volumes of a DESTROY that tasks on the agent use, without allocation roles.
+    /// For a DESTROY, those of its volumes that tasks on the agent still use. The volumes have no allocation role.
     pub(crate) used: &'a Resources,
 }
 

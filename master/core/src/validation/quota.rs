@@ -6,8 +6,8 @@ use mezzo_types::Scalar;
 
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
-/// Maximum number of resource names among a quota's guarantees, and among its limits. The allocator recounts them, in
-/// quadratic time, whenever the role's consumption changes.
+/// Maximum number of resource names in a quota's guarantees, and separately in its limits. Whenever the role's
+/// consumption changes, the allocator does work that is quadratic in this number.
 const NAMES_MAX: usize = 100;
 
 /// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's capacity.

@@ -94,8 +94,8 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
     }
 }
 
-/// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. For commands whose
-/// response has no body.
+/// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. Use this function
+/// for commands whose response has no body.
 pub(super) fn done(result: Result<Result<Answer, Refusal>, LeaderGone>) -> Result<(), CallError> {
     match result {
         Ok(Ok(_)) => Ok(()),

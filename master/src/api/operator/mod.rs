@@ -37,8 +37,8 @@ pub(super) fn logging_level() -> u32 {
     logging::level().get_logging_level.unwrap_or_default().level
 }
 
-/// Returns the body of `/version`. Mesos clients choose features by `version`, so it is the Mesos API version.
-/// Mezzo's own version is a separate field.
+/// Returns the body of `/version`. The field `version` holds the Mesos API version, because Mesos clients use that
+/// field to choose features. Mezzo's own version is in `mezzo_version`.
 pub(crate) fn version_json() -> serde_json::Value {
     serde_json::json!({
         "version": MESOS_VERSION,

@@ -35,8 +35,8 @@ impl State {
         self.publish(EventData::FrameworkUpdated(facts));
     }
 
-    /// Removes a framework from the history. A completed framework can return if the master forgot it without banning
-    /// its id, as it does with unclaimed frameworks.
+    /// Removes a framework from the history. A completed framework can become active again if the master removed it
+    /// without banning its id. The master does that for frameworks that it knows only from the reports of agents.
     fn forget_completed_framework(&mut self, id: &FrameworkId) {
         let at = self.completed.iter().position(|entry| entry.id() == id.as_str());
         let forgotten = at.and_then(|at| self.completed.remove(at));

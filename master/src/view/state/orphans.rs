@@ -23,7 +23,7 @@ const NAME_CHARACTERS_MAX: usize = 255;
 #[derive(Debug, Default)]
 pub(in crate::view) struct Orphans {
     pub(in crate::view) tasks: Pages<TaskEntry>,
-    /// Positions in `tasks`.
+    /// Positions in `tasks` of the orphan tasks of each framework on each agent.
     index: HashMap<(FrameworkId, AgentId), BTreeSet<usize>>,
     bytes: usize,
 }
@@ -75,7 +75,7 @@ impl State {
         }
     }
 
-    /// Returns the entry that the task's framework has for the task.
+    /// Looks up `task` among the current and unreachable tasks of its framework.
     fn known_task(&self, task: &v1::Task) -> Option<&TaskEntry> {
         let index = self.framework_index.get(task.framework_id.value.as_str())?;
         let known = index.tasks.get(task.task_id.value.as_str())?;

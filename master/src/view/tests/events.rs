@@ -298,7 +298,8 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
     }
 }
 
-/// Regression test: the limits counted only the protobuf encoding, although JSON can be six times as large.
+/// Regression test: the size limits of event batches counted only the protobuf encoding, although JSON can be six times
+/// as large.
 #[tokio::test]
 async fn json_subscriber_takes_events_by_their_json_size() {
     let view = View::default();
@@ -345,7 +346,8 @@ async fn frees_old_events_while_publishing_backlog() {
     let _watch = view.watch(&unrestricted(), Encoding::Protobuf);
     update_large_framework(&view, 60);
     let oldest = Arc::downgrade(&view.lock().events[0]);
-    // Each poll publishes one event. The data and the encodings of 50 events exceed the buffer.
+    // Each poll publishes one event. Fifty such events and their encodings do not fit in the event buffer, so the
+    // oldest event must be freed.
     let mut pass = Box::pin(view.pass());
     for _ in 0..50 {
         assert!(futures::poll!(&mut pass).is_pending());

@@ -100,7 +100,8 @@ fn value(answer: ChunkedBody) -> Value {
     serde_json::from_slice(&text).expect("JSON")
 }
 
-/// Checks the raw text, because some tools distinguish `1.0` from `1`.
+/// Checks that the response's text contains `part`. Does not parse the JSON, because some tools distinguish `1.0` from
+/// `1`.
 fn has(answer: ChunkedBody, part: &str) {
     let text = String::from_utf8(answer.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");

@@ -3,7 +3,7 @@
 //! One credential can register any number of agents, and each agent's record stays for weeks after it has disconnected.
 //! Therefore the agents of a principal share a memory budget. If the budget is used up, the master drops the record of
 //! the idle agent that has been disconnected longest. If there is no such agent, the master rejects the new agent. A
-//! known agent that runs tasks is not dropped, and may grow until its principal uses twice the budget.
+//! known agent that runs tasks is not dropped, and its record may grow until its principal uses twice the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -236,8 +236,8 @@ impl Master {
     }
 }
 
-/// Checks the size limits for the tasks of a group and returns the ACCEPT's total size. Each task counts with the
-/// executor, because the master adds the executor to tasks that omit it.
+/// Checks the size limits for the tasks of a group and returns the total size of the ACCEPT's tasks. Each task's size
+/// includes the executor, because the master adds the executor to tasks that omit it.
 fn measure_group(
     transaction: &AcceptTransaction,
     tasks: &[v1::TaskInfo],

@@ -26,8 +26,8 @@ const LABEL_BYTES: usize = 2048;
 /// Minimum work of checking which volumes one task uses, counted in resources scanned.
 const TASK_WORK: usize = 4;
 
-/// This many bytes of a resource cost a launch as much as one additional resource. The value is lower than
-/// [`LABEL_BYTES`], because the estimate for a launch has no factor [`PASSES`].
+/// In the work estimate for a launch, a resource counts as 1, plus 1 for every `LAUNCH_BYTES` of its size. The value is
+/// lower than [`LABEL_BYTES`], because this estimate is not multiplied by [`PASSES`].
 const LAUNCH_BYTES: usize = 64;
 
 /// Number of launches that stay within [`WORK_MAX`] on any agent, and therefore need no estimate.

@@ -3,8 +3,8 @@
 //! A master that applied a partly unknown command would end up with a different state, and would notice only after
 //! becoming the leader. Every new command or field therefore belongs to a format, a cluster-wide version number.
 //! Masters report the newest format that they support. Once all of them support a format, the leader raises the
-//! cluster's format through the log. The format is never lowered. Older masters then refuse to open the store and
-//! cannot join the cluster.
+//! cluster's format through the log. The format is never lowered. A master that does not support the cluster's format
+//! refuses to open the store and cannot join the cluster.
 //!
 //! | format | what came with it |
 //! |---|---|

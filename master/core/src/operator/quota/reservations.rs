@@ -96,8 +96,9 @@ impl Master {
         }
     }
 
-    /// Returns whether the operation respects the quotas even if all offers remain. Rescinding an offer only makes more
-    /// room, so the allocator's sums decide this case without a scan of the offers.
+    /// Returns whether the operation respects the quotas even if no offer is rescinded. This check uses only the
+    /// allocator's sums. If it passes, the offers need not be scanned, because rescinding an offer only makes more
+    /// room.
     fn fits_beside_offers(&self, principal: Option<&str>, operation: &ResourceOperation) -> bool {
         let Some(change) = ConsumptionChange::of_reservation(operation) else { return true };
         if self.check_limits(principal, &change).is_err() {
@@ -108,7 +109,8 @@ impl Master {
         if binding.all(|quota| quota.guarantees.is_empty()) {
             return true;
         }
-        // The reservation must fit into the headroom too. Otherwise it could take an offer that meets a guarantee.
+        // The free resources must cover the reservation as well as the unmet guarantees. Otherwise the reservation
+        // could take resources from an offer that currently fulfils a role's guarantee.
         let mut needed = self.unmet_guarantees(principal, &change);
         for added in change.added.values() {
             needed.add_all(added);
@@ -197,8 +199,8 @@ impl Master {
         missing
     }
 
-    /// Returns the amounts that roles would lack of their guarantees after the change. Only the quotas that bind
-    /// `principal` count.
+    /// Returns the sum of the guarantees that would be unmet after the change. Quotas that `principal` may update do
+    /// not count.
     fn unmet_guarantees(
         &self,
         principal: Option<&str>,

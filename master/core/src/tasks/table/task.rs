@@ -68,7 +68,7 @@ pub(crate) struct Task {
     /// `Some` if a kill was requested. The inner `Option` is the request's kill policy. The kill is resent when the
     /// agent reregisters.
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
-    /// Time since which the agent is unreachable.
+    /// Time at which the task's agent was marked unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
     /// The state under which the task is counted in the per-state task metrics. After a failover it is `None` until the
     /// agent reports the task.

@@ -62,7 +62,7 @@ fn limits_reservation_labels_by_decoded_size() {
     let refused = rig.cluster.operate(&rig.agent, labelled("", 20_000)).expect_err("too large");
     assert!(refused.to_string().contains("the role 'web'"), "{refused}");
 
-    // An earlier release accepted reservations with this many labels, so an agent can already be over the size limit.
+    // An earlier release accepted reservations with 50,000 labels, so an agent can already be over the size limit.
     // Operations on such an agent must still succeed.
     let mut total = crate::tests::cluster::resources("cpus:3.999;mem:1024;disk:1000");
     total.extend(labelled("", 50_000).reserve.expect("set").resources);

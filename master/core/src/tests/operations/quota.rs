@@ -35,7 +35,7 @@ fn guaranteed(acls: &str, web_cpus: f64) -> Rig {
     rig
 }
 
-/// Returns a RESERVE of one CPU with a reservation for each of the roles.
+/// Returns a RESERVE of one CPU whose stack of reservations has one entry for each of `roles`.
 pub(super) fn reserve_cpu(roles: &[&str]) -> Operation {
     let mut operation = reserve("cpus:1");
     let reservations = &mut operation.reserve.get_or_insert_default().resources[0].reservations;

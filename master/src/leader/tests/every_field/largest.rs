@@ -81,9 +81,9 @@ impl Case {
     }
 }
 
-/// Returns the largest size in `low..=high` that is accepted, or `low`. `attempt` returns the bytes that an accepted
-/// size added to the log. The result is exact if those bytes exceed half of the limit for a command. Otherwise the
-/// search saves time and stops within a sixteenth of the result.
+/// Returns the largest size in `low..=high` that the leader accepts, or `low` if it accepts none. `attempt` tries one
+/// size, and returns the number of bytes added to the log if the call was accepted. The result is exact if that number
+/// exceeds half of `COMMAND_BYTES_MAX`. Otherwise the search stops early, and the result may be up to 1/16 too low.
 fn largest_accepted(
     mut low: usize,
     mut high: usize,
@@ -178,8 +178,8 @@ fn registration_case(schema: &Schema) -> Case {
     }
 }
 
-/// Searches for the limits of all `cases`. `expected` lists calls with a number of bytes that they must add to the log,
-/// which proves that the search got past validation.
+/// Searches for the limits of all `cases`. `expected` gives, for some calls, the minimum number of bytes that the
+/// largest accepted call must add to the log. Reaching that minimum proves that the search got past validation.
 fn check_limits(cases: &[Case], expected: &[(&str, usize)]) {
     let logged = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
     for (call, least) in expected {
@@ -209,7 +209,8 @@ fn largest_accepted_registrations_fit_into_log() {
     check_limits(&[registration_case(&Schema::new())], &[("Register", 1_000_000)]);
 }
 
-/// The strings of each call share the maximum size of a request. One test sends all calls, to limit the memory in use.
+/// Pads the strings of each call equally, until the call has about the maximum size of a request. A single test sends
+/// all calls in turn, because parallel tests would use too much memory.
 #[test]
 fn leader_survives_calls_of_maximum_size() {
     let schema = Schema::new();
@@ -226,8 +227,9 @@ fn leader_survives_calls_of_maximum_size() {
     }
 }
 
-/// Tests the leader's own size check before a proposal. No request gets an oversized command past the checks in the
-/// core, so this test starts from a registry with an oversized record, which a small request rewrites.
+/// Tests the leader's own size check before a proposal. The core rejects oversized requests before that check. This
+/// test therefore starts from a registry that already has an oversized record, and sends a small request that rewrites
+/// the record.
 #[test]
 fn leader_refuses_command_larger_than_log_entry() {
     let id = |hostname: String| v1::MachineId { hostname: Some(hostname), ip: None };

@@ -4,7 +4,7 @@ use prost_types::field_descriptor_proto::Label;
 
 use super::*;
 
-/// Minimum padding of a string in bytes. The padding begins with the number of the list element, in this many digits,
+/// Minimum padding of a string in bytes. These first bytes of the padding hold the digits of the list element's number,
 /// so that the elements of a list differ.
 pub(super) const PADDING_MIN: usize = 5;
 
