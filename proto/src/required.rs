@@ -29,7 +29,8 @@ pub use escapes::json_escape_bytes;
 /// Parsing a JSON message may take the same amount of memory again.
 pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
-/// Maximum number of per-field counters to keep on the stack. More counters need a heap allocation.
+/// The scan counts the occurrences of each field in a message's `Shape`. For up to this many fields, the counters are
+/// on the stack; more fields need a heap allocation.
 const FEW_FIELDS: usize = 24;
 
 /// Maximum number of missing fields to report.

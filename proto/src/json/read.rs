@@ -69,8 +69,9 @@ pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Res
     at.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
-        // Skip a key that appears again later, because the last duplicate wins. Objects are small, so searching the
-        // remaining keys is cheaper than building a set.
+        // Skip a key that appears again later, because the last duplicate wins. Searching the remaining keys is cheaper
+        // than building a set. Objects with more than 64 keys are not searched; there, the later value overwrites the
+        // earlier value.
         let again = members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
         if *value == Json::Null || again {
             continue;

@@ -53,8 +53,9 @@ impl Json<'_> {
     }
 }
 
-/// In a tree larger than this, lists are shrunk to fit. A `Vec` with one element allocates room for four, but the
-/// memory budget counts only the elements. Smaller trees skip the shrinking, to save the reallocation.
+/// Once the tree takes more than this many bytes, the parser frees the spare capacity of each list that it completes. A
+/// `Vec` with one element allocates room for four, but the memory budget counts only the elements. Smaller trees keep
+/// the spare capacity, to save the reallocation.
 const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 
 /// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory. `left` is the number

@@ -7,7 +7,8 @@ use super::{Inner, Required, Shape};
 use crate::MAX_DEPTH;
 use crate::wire::{Fields, Wire};
 
-/// Number of bytes whose escapes are added up in a `u8`. The sum is at most 5 * 32, so it cannot wrap.
+/// Strings are processed in chunks of this many bytes. Escaping adds at most 5 bytes per input byte, so the sum for one
+/// chunk fits in a `u8`.
 const CHUNK_BYTES: usize = 32;
 
 /// Returns the number of bytes that JSON escaping adds to the strings of an encoded message. Fields of type `bytes`
