@@ -100,8 +100,8 @@ fn order(left: &[v1::Resource], name: &str) -> Vec<usize> {
     positions
 }
 
-/// Subtracts `wanted` from the matching resource in `left`. A resource matches if only its amount and allocation info
-/// differ.
+/// Subtracts `wanted` from the matching resource in `left`. A resource matches if its amount is sufficient and it
+/// equals `wanted` in everything but the amount and the allocation info.
 fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
     let is_same = |offered: &&mut v1::Resource| {
         let like_offered = v1::Resource {

@@ -246,8 +246,8 @@ impl Task {
         self
     }
 
-    /// Binds the task to an agent with resources chosen by the caller. [`crate::OfferCapacity::fit`]
-    /// chooses them from an offer.
+    /// Builds the `TaskInfo` that runs this task on the given agent with exactly `resources`. To take the resources
+    /// from an offer instead, use [`crate::OfferCapacity::fit`].
     pub fn on(&self, agent_id: v1::AgentId, resources: Vec<v1::Resource>) -> v1::TaskInfo {
         let ports = ports_of(&resources);
         v1::TaskInfo {

@@ -55,7 +55,8 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// Returns the leader address from a follower's status, the gRPC equivalent of an HTTP redirect.
+/// Returns the leader's address from the gRPC status with which a follower refused a call. Such a status is the
+/// equivalent of an HTTP redirect.
 pub(crate) fn leader_of(status: &tonic::Status) -> Option<Address> {
     let leader = status.metadata().get(LEADER_METADATA)?.to_str().ok()?;
     Address::parse(leader, MASTER_PORT).ok()

@@ -75,8 +75,8 @@ impl<A: Api> Session<A> {
         session
     }
 
-    /// Queues a call that the SDK generates itself, and whose response no caller awaits. This queue has no limit, so
-    /// the caller must not add calls without bound.
+    /// Queues a call that the SDK generates itself. Its response is not awaited. The queue has no size limit, so the
+    /// caller must limit the number of calls that it adds.
     pub(crate) fn enqueue(&mut self, name: &'static str, call: A::Call) {
         self.backlog.push_back((name, call));
     }
@@ -96,8 +96,8 @@ impl<A: Api> Session<A> {
                 self.queue(name, call, None);
             }
             let deadline = self.watchdog.deadline();
-            // Clone the sender so that the permit does not borrow `self`, which other branches
-            // change.
+            // Clone the sender, so that the permit from `reserve` does not borrow `self`. The other branches of the
+            // `select!` need to change `self`.
             let outgoing = self.link.outgoing.clone();
             tokio::select! {
                 // Cancel-safe: a partial message stays in the stream.

@@ -89,8 +89,8 @@ impl Connection {
                 None => return,
             };
         };
-        // Fail the queued calls first. The application may be waiting for such a call instead of reading events, so a
-        // full event queue would never drain.
+        // Fail the queued calls before sending the final event. The application may be waiting for such a call instead
+        // of reading events. If the event queue is full, sending first would deadlock.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();

@@ -1,7 +1,7 @@
 //! Explicit reconciliation, as described in Mesos' docs/reconciliation.md.
 //!
-//! After a failover, the master does not answer for a task until its agent has reregistered. The
-//! remaining tasks are therefore retried with backoff.
+//! After a failover, the master does not report a task's state until the task's agent has reregistered. The SDK
+//! therefore repeats the request, with backoff, for the tasks that have no update yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

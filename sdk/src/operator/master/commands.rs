@@ -237,8 +237,8 @@ impl Master {
         .await
     }
 
-    /// Sets guarantees and limits of the roles that are named. `force` skips the check that the
-    /// cluster can hold the guarantees.
+    /// Sets the quota guarantees and limits of the given roles. `force` skips the check that the cluster has enough
+    /// resources for the guarantees.
     pub async fn update_quota(
         &self,
         configs: impl IntoIterator<Item = v1::quota::QuotaConfig>,
