@@ -1,7 +1,8 @@
 //! Checks that the records stored by earlier releases keep their meaning.
 //!
-//! `records/` has one file for each `.proto` file of `mezzo.storage.v1`. A case has three lines: message name, text
-//! format and bytes. Never change or remove a case, because existing disks contain such bytes.
+//! `records/` has one file of test cases for each `.proto` file of `mezzo.storage.v1`. A case has three lines: the
+//! message's name, the message in protobuf text format, and its encoding in hex. Never change or remove a case, because
+//! existing disks contain such bytes.
 //!
 //! The test fails if no case covers a new message, field, command or enum value. `MEZZO_RECORD=1` adds the missing
 //! cases and leaves existing cases unchanged.

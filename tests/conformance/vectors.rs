@@ -101,7 +101,8 @@ impl Api for scheduler::ApiResult {
     }
 }
 
-/// Checks that both encodings decode to the same message and are reproduced exactly.
+/// Checks that the JSON and the protobuf bytes of each case decode to the same message, and that encoding the message
+/// reproduces both exactly.
 fn check<M: Api>() {
     let cases = cases(&format!("{}.txt", M::NAME));
     let mut kinds = BTreeSet::new();

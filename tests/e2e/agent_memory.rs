@@ -41,8 +41,8 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-/// Returns the number of tasks that fit in an offer. The number may be small, because the master offers the resources
-/// of each rejected task again as soon as they are free.
+/// Returns the number of tasks that fit in an offer. An offer may be small, because it may hold only the resources that
+/// a few rejected tasks have just freed.
 fn fitting(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let own = offer.resources.iter().filter(|resource| resource.name == name);

@@ -119,7 +119,7 @@ fn daemons_refuse_world_writable_directory() {
 fn master_with_credentials_needs_zookeeper_password_or_tls() {
     let is_refused = |flags: &[&str]| {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
-        // The invalid paths make the master exit after it has checked --zk.
+        // If the master accepts --zk, these invalid paths make it exit instead of running forever.
         mezzo.args(["master", "--credentials=/nowhere", "--work-dir=/dev/null"]).args(flags);
         let output = output(&mut mezzo).expect("the command should run");
         assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));

@@ -162,7 +162,8 @@ impl Probe {
         self.ending(&id).await
     }
 
-    /// Runs a task after a daemon restart. The first offers may be stale, so this retries while the task is dropped.
+    /// Runs a task after a daemon restart. The first offers may be stale, so this launches the task again if it ends
+    /// with TASK_DROPPED.
     pub(crate) async fn run_on_new_offers(&mut self, name: &str, command: &str) -> TaskStatus {
         for attempt in 0..10 {
             let status = self.run(task(&format!("{name}-{attempt}")).shell(command)).await;

@@ -11,7 +11,7 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use crate::framework::{Probe, scalar, task};
 
 const ISOLATION: &str = "cpu,memory,pids,namespaces,devices,gpus";
-/// NVIDIA's major number, with minors that are unused on a machine with only a few GPUs.
+/// The major device number of NVIDIA GPUs. The numbers in `MINORS` are high, so that they do not belong to real GPUs.
 const MAJOR: u64 = 195;
 const MINORS: [u64; 2] = [240, 241];
 

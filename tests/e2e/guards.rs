@@ -12,8 +12,8 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::framework::{Probe, task};
 
-/// Python prelude that moves its process into a new cgroup two levels below the task's own (v2), and defines helpers that
-/// report the result of `bind`.
+/// Start of the Python test scripts. It moves the process into a new cgroup two levels below the task's cgroup v2, and
+/// defines helpers that report the result of `bind`.
 const DEEP: &str = "
 import errno, os, socket, sys, time
 own = [line[3:].strip() for line in open('/proc/self/cgroup') if line.startswith('0::')][0]

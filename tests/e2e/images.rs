@@ -1,4 +1,5 @@
-//! Tasks in container images, with a real registry. The master does not allow root unless a test says so.
+//! Tasks in container images, with a real registry. The master runs with `--root-submissions` disabled, unless a test
+//! enables it.
 
 mod confinement;
 mod pulls;

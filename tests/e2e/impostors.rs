@@ -48,8 +48,8 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-/// Builds a `mezzo` command for the user `nobody`. It uses a copy, because that user may not have access to the build
-/// directory.
+/// Builds a `mezzo` command for the user `nobody`. It runs a copy of the binary, because that user may not have access
+/// to the build directory.
 fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
     let program = cluster.directory().join("mezzo");
     if !program.exists() {
@@ -156,7 +156,7 @@ while True:
 fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
     let mut impostor = Command::new("setpriv");
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
-    // Limit `PATH` to the system's Python, because the user `nobody` cannot run one in root's home directory.
+    // Use the system's Python, because the user `nobody` cannot run a Python installed in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
     let mut impostor = KillOnDrop(impostor.spawn().expect("the process should start"));
     let printed =

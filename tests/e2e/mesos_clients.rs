@@ -66,7 +66,7 @@ impl<'a> OldClient<'a> {
         self.call("ACCEPT", "accept", &accept);
     }
 
-    /// Waits until any task reports `state`, and acknowledges all updates up to that one.
+    /// Waits until any task reports `state`. Acknowledges every status update that it reads, including the last.
     fn until(&mut self, state: &str) -> Value {
         loop {
             let event = self.next_of("UPDATE");

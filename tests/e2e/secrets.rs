@@ -1,4 +1,4 @@
-//! Secrets must reach the task, but no response, log or file of masters and agents.
+//! Secrets must reach the task, but must not appear in any response, log or file of masters and agents.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;

@@ -219,8 +219,8 @@ async fn cpu_limit_throttles_task() {
     );
 }
 
-/// Tests an attack: a task with a grace period of 2^63 ns tries to outlive its framework unseen, while its resources
-/// are offered again.
+/// Tests an attack: a task ignores SIGTERM and has a kill grace period of 2^63 ns, so that it outlives its framework.
+/// As long as the task runs, it must stay visible, and its resources must not go to another task.
 #[tokio::test]
 async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();

@@ -160,7 +160,8 @@ async fn ebpf_counters_are_exact() {
     };
     for (direction, told) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
         let (told, before) = (statistics[told].as_u64().unwrap_or_default(), sum(direction));
-        // `told` may be slightly higher, because a last TCP ACK may have arrived between the two readings.
+        // The agent's counter (`told`) may be slightly higher than the earlier reading (`before`), because a last TCP
+        // ACK may have arrived in between.
         assert!((before..before + 1000).contains(&told), "{direction}: {before}, {entry}");
     }
 

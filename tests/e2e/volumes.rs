@@ -227,7 +227,8 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     cluster.wait("the data to be deleted", emptied).expect("the wait should succeed");
 }
 
-/// A user plants a link while a disk's root is world-writable. The agent used to empty the link's target as root.
+/// Regression test: a user plants a symlink in a disk's world-writable root directory. The agent, which runs as root,
+/// used to follow the symlink and delete the content of its target.
 #[test]
 fn agent_refuses_disk_with_planted_link() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

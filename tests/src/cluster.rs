@@ -296,7 +296,7 @@ impl Cluster {
                 return Ok(());
             }
             for pid in left {
-                // Ignore errors: the process may have exited when an earlier one was killed.
+                // Ignore errors: killing an earlier process in the list may have ended this process too.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -454,7 +454,7 @@ impl Cluster {
             }
         };
         command.arg(daemon).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
-        // Otherwise the agent would remove the images of a test whenever the machine's disk is nearly full.
+        // Require no free disk space. Otherwise the agent would remove a test's images when the disk is nearly full.
         command.env("MEZZO_IMAGE_DISK_HEADROOM", "0");
         command.envs(self.options.environment.iter().cloned());
         Ok((command, log))

@@ -30,8 +30,9 @@ pub struct Masters {
     flags: Vec<String>,
 }
 
-/// Binds a free port without listening on it. The kernel then gives the port to no other test, even while its server is
-/// down. The server can still bind the port, because both sockets have `SO_REUSEADDR`.
+/// Reserves a free port for a server by binding a socket to the port without listening. The kernel then gives the port
+/// to no other test, even while the server is down. The server can still bind the port, because its socket and the
+/// returned socket both have `SO_REUSEADDR`.
 pub(crate) fn reserve_port() -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;

@@ -173,7 +173,7 @@ impl Ensemble {
     /// Waits until every running server accepts clients.
     ///
     /// # Errors
-    /// Fails with the last lines of its log if a server is not ready within a minute.
+    /// Fails if a server is not ready within a minute. The error includes the end of that server's log.
     pub fn wait_until_it_serves(&self) -> Result<()> {
         let deadline = Instant::now() + scaled_timeout(60);
         for number in (0..self.servers.len()).filter(|n| self.servers[*n].running.is_some()) {
@@ -206,7 +206,7 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for child in self.servers.iter_mut().filter_map(|server| server.running.as_mut()) {
-            // A failing test must not leak servers. The server may have exited already.
+            // Kill the server, so that a failing test does not leak it. Ignore errors: it may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -214,7 +214,8 @@ impl Drop for Ensemble {
     }
 }
 
-/// Returns an address in 127.0.0.0/8: two octets come from the PID, and the last from ensemble and server.
+/// Returns an address in 127.0.0.0/8. The two middle octets come from this process's PID, and the last octet from the
+/// numbers `ensemble` and `server`.
 fn address(ensemble: u8, server: u8) -> IpAddr {
     let process = std::process::id();
     let [_, _, high, low] = process.to_be_bytes();

@@ -34,7 +34,8 @@ async fn only_password_of_path_verifies_master() {
     until(owner.status(), "master 1 is listed", is_order(&[1])).await;
     let found = verified(&url("mezzo:first@")).await;
     assert_eq!(found.expect("master 1 should be verified"), [address(1)]);
-    // To these clients, master 1 is an attacker who has locked the path under the masters' user name.
+    // A client with another password, or without a password, must not trust master 1. From that client's view, master 1
+    // could be an attacker who has locked the ZooKeeper path under the masters' user name.
     assert_unverified(&url("mezzo:second@")).await;
     assert_unverified(&url("")).await;
 }

@@ -220,7 +220,7 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     baseline.await_files(0);
 }
 
-/// The master decodes these requests on a thread of the async runtime, so they must be small.
+/// KillTask, Explain and Add requests must be small, because the master decodes them on a thread of the async runtime.
 #[tokio::test]
 async fn rejects_large_requests_that_hold_only_names() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

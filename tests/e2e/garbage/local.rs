@@ -54,7 +54,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     // of them, including the file that records the task's exit status.
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
     let mut status = probe.run(task("liar-0").shell(script)).await;
-    // Retry while the task is dropped. That happens if it was launched on an offer from before the agent's restart.
+    // Retry if the task ends with TASK_DROPPED, which happens on an offer from before the agent's restart.
     for again in 1..5 {
         if status.state() != TaskState::TaskDropped {
             break;

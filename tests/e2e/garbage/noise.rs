@@ -24,7 +24,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Returns malformed requests that proxies and servers have interpreted differently, with the expected status.
+/// Returns malformed requests, each with its expected status code, if any. Proxies and servers have been known to
+/// disagree on how to parse such requests.
 fn wrong() -> Vec<(String, Option<u16>)> {
     let body = "{\"type\":\"GET_HEALTH\"}";
     let with = |headers: &str, body: &str| format!("{POST}{headers}\r\n\r\n{body}");

@@ -166,8 +166,9 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     assert!(!probe.has("app", TaskState::TaskFailed));
 }
 
-/// The task may not change its user, so it tries to make its check run as another user, with the default capabilities
-/// and with another environment.
+/// Tests an attack by a task that lacks `CAP_SETUID`. It changes the owner of its sandbox and tries to open the memory
+/// of its PID 1, to influence its health check. The check must still run with the task's own user, capabilities and
+/// environment.
 #[tokio::test]
 async fn task_cannot_choose_user_or_environment_of_its_health_check() {
     let mut fixture = Fixture::start(&[]);

@@ -38,9 +38,9 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
     );
 }
 
-/// A task must not start in a directory whose parent its user may not enter. Regression test: the forbidden parent was
-/// a volume, which a symlink caused to be mounted at `/proc`. procfs then covered the volume, so the permission check
-/// did not see the volume's mode.
+/// A task must not start in a working directory if its user may not enter the parent directory. Regression test: the
+/// parent was a volume, and a symlink redirected that volume's mount point to `/proc`. procfs was then mounted over the
+/// volume, so the permission check did not see the volume's mode.
 #[test]
 fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");

@@ -43,8 +43,8 @@ pub enum Fault {
     Point { trap: Trap },
 }
 
-/// One step of the kill schedule. If `recovers` is set, the test waits for a task to end before it takes the next step.
-/// That task shows that the cluster works again.
+/// One step of the kill schedule. If `recovers` is set, the test checks that the cluster works again before the next
+/// step: it waits until another task has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub fault: Fault,

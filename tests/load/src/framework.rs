@@ -112,9 +112,9 @@ fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
     (open, next)
 }
 
-/// Returns true if no further status update is expected for the task after `update`. That is the case if `update` is
-/// terminal or TASK_UNKNOWN. The exception is a reconciliation answer with the task's latest state: the agent's own
-/// terminal update still follows that answer.
+/// Returns true if `update` is the last status update to expect for its task: a terminal update or TASK_UNKNOWN.
+/// Returns false for a reconciliation answer that reports the task's latest state, even if that state is terminal,
+/// because the agent's own terminal update is still to come.
 pub fn settles(update: &Update) -> bool {
     let state = v1::TaskState::from_str_name(&update.state);
     let terminal = state.is_some_and(is_terminal) || update.state == "TASK_UNKNOWN";

@@ -171,8 +171,9 @@ impl History {
                 continue;
             }
             // `told` is a reconciliation answer with a terminal state. A later update with a different state
-            // contradicts that answer, unless it is a non-terminal update from the agent, which the answer may have
-            // overtaken. If `settles(told)` is true, no further updates are expected, so even that is a contradiction.
+            // contradicts that answer. A non-terminal update from the agent is an exception, because the answer may
+            // have overtaken it. The exception does not apply if `settles(told)` says that no more updates are
+            // expected.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())

@@ -15,7 +15,7 @@ pub enum Cut {
     /// Separates the leader from agents and clients. The masters still reach each other.
     LeaderFromClients,
     FollowerFromAll,
-    /// Separates the leader from one follower. The third master reaches both.
+    /// Separates the leader from one follower. The third master still reaches the leader and that follower.
     LeaderFromFollower,
     /// Separates all masters from each other, so there is no majority.
     MastersApart,

@@ -46,8 +46,8 @@ const ROUND: [(Outage, usize); 17] = [
 ];
 
 impl Outage {
-    /// Returns true if the cluster must serve all requests at normal speed during the outage. That requires two masters
-    /// that reach each other and their clients, with a healthy leader among them.
+    /// Returns true if the cluster must serve all requests at normal speed during the outage. The cluster can do so if
+    /// a healthy leader and one follower reach each other and the clients.
     pub fn is_survived(self) -> bool {
         !matches!(
             self,

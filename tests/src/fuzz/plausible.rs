@@ -1,7 +1,7 @@
 //! Generates plausible messages from the protobuf descriptors and a dictionary of known ids and values.
 //!
-//! New calls in the `.proto` files are covered automatically. If a message has a `type` and a field named after that
-//! type, as calls and operations do, the two usually match.
+//! New calls in the `.proto` files are covered automatically. Calls and operations have a `type` field and one data
+//! field per type. The generator usually sets the data field that matches the type, such as `accept` for `ACCEPT`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -7,8 +7,8 @@ pub(super) fn resources(data: &[u8]) {
     let sent = Resources::from_proto(&read.to_proto())
         .expect("the generated protobuf messages should be valid");
     assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
-    // The input is either JSON or the text format. Only the latter must survive being printed as text, because the text
-    // format cannot describe the disks and volumes that JSON can.
+    // The input is either JSON or the text format. Skip the text round trip for JSON input, because JSON can describe
+    // disks and volumes that the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
     let printed = read.to_string();
     // Parse the printed text back only if it is complete. Printing truncates long text and ends it with `…`.

@@ -1,7 +1,7 @@
 //! `no-volume-lost`: only an explicit destroy deletes a persistent volume's data, and a volume is never offered to
 //! another role.
 //!
-//! The checker tracks the agents' configured volumes, the create and destroy operations in the log, and the number of
+//! The checker tracks the agents' configured volumes, the CREATE and DESTROY operations in the log, and the number of
 //! writes to each volume.
 
 use std::collections::{BTreeMap, BTreeSet};

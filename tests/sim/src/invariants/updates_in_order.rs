@@ -32,7 +32,7 @@ pub(super) struct UpdatesInOrder {
     /// relative to the updates of any launch.
     answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
-    /// Removed frameworks. Their updates need no acknowledgement from the framework.
+    /// Ids of removed frameworks. A removed framework does not have to acknowledge the updates of its tasks.
     completed: BTreeSet<String>,
 }
 

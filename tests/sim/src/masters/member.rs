@@ -20,8 +20,8 @@ pub(crate) struct Member {
     pub(crate) life: u64,
     /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
-    /// If true, the member's machine also loses power when an injected crash interrupts a disk write or the raft node's
-    /// output. Unsynced writes may then be lost.
+    /// If true, an injected crash also cuts the machine's power, so unsynced writes may be lost. This applies to
+    /// crashes during a disk write and to crashes while the raft node emits an output, such as a message.
     pub(crate) dies_with_power: bool,
 }
 

@@ -28,8 +28,8 @@ impl ResponsesMatchLog {
         self.reads.insert(token, last);
     }
 
-    /// Records that a member received a committed entry. `token` is set if this member proposed it, and `is_new` if no
-    /// member has received it before.
+    /// Records that a member received a committed entry. `token` is the request id if this member proposed the entry.
+    /// `is_new` is true if no member has received the entry before.
     ///
     /// # Errors
     /// Fails if the payload was refused, was already committed, or belongs to another proposal.
