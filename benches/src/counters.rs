@@ -28,7 +28,7 @@ fn ticks(stat: &str, children: bool) -> Option<u64> {
     (0..count).map(|_| fields.next()?.parse::<u64>().ok()).sum()
 }
 
-/// Processor time of the live threads of a process, in nanoseconds, exactly.
+/// Returns the CPU time of a process's live threads in nanoseconds, without rounding to clock ticks.
 ///
 /// # Errors
 /// When there is no such process.

@@ -33,7 +33,7 @@ pub struct Tracefs {
 
 impl Tracefs {
     /// # Errors
-    /// When tracefs cannot be mounted: it takes root and a kernel with tracepoints.
+    /// Tracefs cannot be mounted. Mounting requires root and a kernel with tracepoints.
     pub fn mount() -> Result<Tracefs> {
         let directory = tempfile::Builder::new().prefix("mezzo-tracefs-").tempdir();
         let directory = directory.context("cannot create a directory for tracefs")?;

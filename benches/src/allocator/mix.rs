@@ -20,8 +20,8 @@ const CORES: usize = 4;
 const SECONDS: u64 = 1_600;
 const NAMES: [&str; 4] = ["Hadoop, small jobs", "Hadoop, large jobs", "Spark", "MPI"];
 
-/// A periodic job: every `period` seconds from `first` on, `tasks` single-core tasks of `length`
-/// seconds arrive.
+/// A periodic job. It first arrives at second `first`, and then every `period` seconds. Each time
+/// it adds `tasks` single-core tasks that run for `length` seconds.
 struct Workload {
     first: u64,
     period: u64,

@@ -28,7 +28,7 @@ pub enum TaskDuration {
     Forever,
     /// Tasks end immediately.
     Nothing,
-    /// Normally distributed, with this mean in seconds and a third of it as the standard deviation.
+    /// Normally distributed, with this mean in seconds. The standard deviation is a third of the mean.
     About(f64),
 }
 
@@ -260,8 +260,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Launches one task on the oldest offer, together with any other due tasks that fit. The caller has already
-    /// acquired the first task's permit.
+    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The caller has already
+    /// taken the first task's permit from `due`.
     fn place(&mut self) {
         let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
         let mut capacity = OfferCapacity::of(&offer);

@@ -28,8 +28,8 @@ pub struct Size {
 
 /// Number of frameworks that subscribe under load and run one task each.
 const NEWCOMERS: u32 = 5;
-/// Run time of the task of each framework that subscribes under load, as in the Mesos paper. It is capped at a quarter
-/// of the measurement's duration.
+/// Run time of the one task that each of the `NEWCOMERS` frameworks launches. The value is from the Mesos paper. The
+/// benchmark caps it at a quarter of the measurement's duration.
 const NEWCOMER_RUNS: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;

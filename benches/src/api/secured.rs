@@ -20,7 +20,7 @@ pub struct Size {
     pub rounds: usize,
     /// Number of tasks per round.
     pub tasks: usize,
-    /// Number of new connections per round, and of calls on a single connection.
+    /// Number of API calls in each of a round's two series: with a new connection per call, and on a single connection.
     pub calls: usize,
 }
 

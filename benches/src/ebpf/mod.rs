@@ -158,8 +158,8 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     Ok(())
 }
 
-/// Measures the time to read the eBPF counters of all tasks. The baseline reads the cgroup files with the most similar
-/// data, for each task. The reported value is elapsed time. The baseline and the ratio use CPU time.
+/// Measures the time to read the eBPF counters of all tasks. The baseline reads each task's cgroup files that hold
+/// comparable data. The reported value is elapsed time, but the comparison with the baseline uses CPU time.
 fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let groups = fixture.crowd(sizes.crowd)?;

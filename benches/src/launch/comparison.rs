@@ -11,7 +11,8 @@ use mezzo_tests::{Cluster, binary};
 use super::{Driver, Sizes, cost};
 use crate::result::{Baseline, Measurement, median};
 
-/// The kernel reports CPU time in steps of 10 ms, which is below 1 % of what this many tasks take.
+/// Number of tasks that a build runs in one turn. The kernel reports CPU time in steps of 10 ms, so a turn must be long
+/// enough for one step to be below 1 % of its CPU time.
 const TASKS_PER_TURN: usize = 500;
 
 /// Runs the measurements of `cost` in turn on this build and on the program `other`, and reports the medians.

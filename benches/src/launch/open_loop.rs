@@ -97,8 +97,8 @@ pub(super) async fn syncs(
 
 impl Driver {
     /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates `together` tasks at each tick.
-    /// Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait for an offer,
-    /// but not the delay of a late tick.
+    /// Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait for an offer.
+    /// If the timer fires late, that delay is not included.
     pub async fn open_loop(
         &mut self,
         per_second: u32,

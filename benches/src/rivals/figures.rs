@@ -1,4 +1,4 @@
-//! Turns samples into results: one row per figure and rival, with the rival as the baseline.
+//! Turns samples into results: one row for each pair of a measured quantity and a rival, which is the baseline.
 
 use super::round::{Sample, Workload};
 use super::{mesos, mezzo, nomad};

@@ -26,7 +26,7 @@ pub struct Framework {
 }
 
 impl Framework {
-    /// Subscribes, and handles events on a thread that ends when the master does.
+    /// Subscribes, and handles events on a thread that runs until the master exits.
     pub fn subscribe(address: &str) -> Result<Framework> {
         let mut master = Endpoint::new(address, "/master/api/v1/scheduler");
         let mut events = master.subscribe(&json!({
