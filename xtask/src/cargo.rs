@@ -16,9 +16,10 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(arguments).current_dir(root());
-    // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate: some
-    // build scripts, such as ring's, read these variables and would run again after each `cargo build` typed by hand. The
-    // second kind points to the prebuilt RocksDB, which may have been replaced since cargo read `.cargo/config.toml`.
+    // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate. Some
+    // build scripts, such as ring's, read these variables. A plain `cargo build` does not set them, so alternating
+    // between it and xtask would rerun those scripts. The second kind points to the prebuilt RocksDB, which may have
+    // been replaced since cargo read `.cargo/config.toml`.
     for (name, value) in std::env::vars_os() {
         let name_is = |test: fn(&str) -> bool| name.to_str().is_some_and(test);
         let is_library = name_is(|name| name.starts_with("ROCKSDB_"))

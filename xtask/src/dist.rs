@@ -82,7 +82,8 @@ struct Project {
     version: String,
     target: PathBuf,
     binaries: PathBuf,
-    /// Latest modification time of the packaged files, in seconds since 1970.
+    /// Upper limit for the modification times of the packaged files, in seconds since 1970. It comes from
+    /// `SOURCE_DATE_EPOCH`, or else from the last commit.
     epoch: String,
 }
 

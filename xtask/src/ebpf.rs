@@ -50,7 +50,7 @@ pub fn build() -> Result<()> {
 /// must equal the committed object. Otherwise the new object must pass the tests that load it into the kernel.
 ///
 /// # Errors
-/// When the check fails, and as [`build`].
+/// When the check fails, or for the same reasons as [`build`].
 pub fn check() -> Result<()> {
     verify()?;
     let committed = Manifest::read()?;

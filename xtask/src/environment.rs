@@ -22,8 +22,8 @@ pub fn prepare() -> Result<()> {
     let file = cargo::root().join(FILE);
     let is_compiled = is_rocksdb_compiled()?;
     if is_compiled && !file.exists() {
-        // A plain `cargo build` has already compiled RocksDB without this file. Keep the environment unchanged, or
-        // RocksDB would be compiled again.
+        // A plain `cargo build` has already compiled RocksDB without the variables in `FILE`. Do not create `FILE` now,
+        // because the changed environment would make cargo compile RocksDB again.
         return Ok(());
     }
     let mut variables = Vec::new();

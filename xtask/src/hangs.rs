@@ -22,7 +22,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// continues with the next binary.
 ///
 /// # Errors
-/// When the command cannot be started, does not succeed, or a test hung. Names the tests that failed.
+/// When the command cannot be started or fails, or when a test hangs. The error names the hung or failed tests.
 pub fn run_tests(command: Command) -> Result<()> {
     run(command, SILENCE)
 }

@@ -260,7 +260,7 @@ pub fn prepare_to_build() -> Result<()> {
     environment::prepare()
 }
 
-/// Installs what building, packaging and testing need.
+/// Installs the packages needed to build, package and test Mezzo.
 ///
 /// # Errors
 /// As [`prepare_to_build`].
@@ -271,7 +271,7 @@ pub fn prepare_to_test() -> Result<()> {
     prepare(TO_TEST)
 }
 
-/// Installs what building and packaging need.
+/// Installs the packages needed to build and package Mezzo.
 ///
 /// # Errors
 /// As [`prepare_to_build`].
@@ -280,7 +280,7 @@ pub fn prepare_to_package() -> Result<()> {
     prepare(TO_PACKAGE)
 }
 
-/// Installs what building and measuring need.
+/// Installs the packages needed to build Mezzo and run the benchmarks.
 ///
 /// # Errors
 /// As [`prepare_to_build`].
@@ -290,7 +290,7 @@ pub fn prepare_to_bench() -> Result<()> {
     prepare(TO_BENCH)
 }
 
-/// Installs what building and the demo need.
+/// Installs the packages needed to build Mezzo and run the demo.
 ///
 /// # Errors
 /// As [`prepare_to_build`].

@@ -36,7 +36,8 @@ pub fn command(directory: &Path, address: &str) -> Result<Command> {
     Ok(serve)
 }
 
-/// Builds an image from Debian's busybox in `directory`, and pushes it as `image`. Waits for a registry that is starting.
+/// Builds an image from Debian's busybox in `directory`, and pushes it as `image`. Retries the push, because the
+/// registry may still be starting.
 ///
 /// # Errors
 /// When the image cannot be built or pushed.

@@ -137,7 +137,7 @@ impl Cluster {
         command
     }
 
-    /// Runs `mezzo …` to its end, watching for Ctrl-C.
+    /// Runs a `mezzo` command and returns its output. Fails on Ctrl-C, or if the command takes longer than `limit`.
     pub fn output(&mut self, mut command: Command, limit: Duration) -> Result<Output> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().context("cannot start mezzo")?;
@@ -209,7 +209,7 @@ impl Cluster {
         }
     }
 
-    /// Ends every process, unmounts, removes the control groups and the files.
+    /// Stops all processes of the cluster, and removes its mounts, cgroups and files.
     ///
     /// # Errors
     /// When a process, mount, cgroup or file cannot be removed.
@@ -294,7 +294,7 @@ impl Cluster {
         self.spawn(name, self.mezzo(arguments.iter().copied()))
     }
 
-    /// Starts a daemon that ends with the cluster.
+    /// Starts a daemon and sends its output to a log file. Cleaning up the cluster stops the daemon.
     pub fn spawn(&mut self, name: &'static str, mut command: Command) -> Result<()> {
         let log = self.log(name);
         let log = File::options()
@@ -353,8 +353,7 @@ pub fn read_all(from: &mut Option<impl Read>) -> String {
     text
 }
 
-/// Removes a control group, innermost first. A group whose last process was just killed is busy
-/// for a moment.
+/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.
 fn remove_cgroup(group: &Path) -> Result<()> {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {

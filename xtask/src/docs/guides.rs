@@ -43,7 +43,8 @@ const SECTIONS: &[Section] = &[
         ..Section::new("docs/operations.md", "# Drains, maintenance and quotas")
     },
     Section { replacements: &[("node7", HOST)], ..Section::new("docs/operations.md", "## Agents") },
-    // The next two sections raise the log level. Shorten that time, so that the log does not flood the output.
+    // The next two sections raise the log level for some minutes. Use 1 ms instead, so that the log does not flood the
+    // output.
     Section {
         replacements: &[("15mins", "1ms")],
         ..Section::new("docs/operations.md", "## Flags and log levels")
@@ -61,7 +62,8 @@ const SECTIONS: &[Section] = &[
         ],
         ..Section::new("docs/allocation.md", "# Resource allocation")
     },
-    // The files are named `FILE` and `DIR`, as on the page. The restore creates the work directory of a stopped master.
+    // Use the page's placeholders `FILE` and `DIR` as literal file names. The restore creates `DIR` as a master's work
+    // directory, which the next section inspects.
     Section {
         preparation: &["mezzo log backup FILE"],
         ..Section::new("docs/disaster-recovery.md", "## Restore a backup")
@@ -73,8 +75,8 @@ const SECTIONS: &[Section] = &[
 /// Directory in which the guides keep their files. A temporary directory replaces it.
 const SETTINGS: &str = "/etc/mezzo";
 
-/// Shell code that precedes each command. It makes `curl` fail on an HTTP error. The samples already run as root, so
-/// `sudo` need not be installed.
+/// Shell code that precedes each command. It makes `curl` fail on an HTTP error. It also replaces `sudo` with a
+/// function that just runs its arguments, because the samples already run as root and `sudo` may not be installed.
 const FUNCTIONS: &str = "curl() { command curl --fail-with-body \"$@\"; }\nsudo() { \"$@\"; }\n";
 
 /// Runs the commands of [`SECTIONS`] in a temporary directory. Call this function in a new network namespace.
@@ -116,8 +118,8 @@ fn is_assignment(line: &str) -> bool {
     line.split_once('=').is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_uppercase()))
 }
 
-/// Starts a master with the command and the file of `docs/rate-limits.md`. Call this function in a new network
-/// namespace.
+/// Starts a master with the command and the JSON configuration that `docs/rate-limits.md` shows. Call this function in
+/// a new network namespace.
 pub(super) fn rate_limits(binaries: &Path) -> Result<()> {
     let lines = commands(&read_source("docs/rate-limits.md")?, "# Rate limits")?;
     let (start, json) = lines.split_first().context("the page has no commands")?;

@@ -59,7 +59,8 @@ impl Catalog {
         format!("{header}|---|---|---|---|---|---|\n{rows}")
     }
 
-    /// Checks that the catalog declares every metric in `scrape`, and that `scrape` has every metric without a condition.
+    /// Checks that the catalog declares every metric in `scrape`. Also checks that `scrape` has every metric that
+    /// always exists according to the catalog.
     pub fn check(&self, scrape: &Scrape) -> Result<()> {
         let families = families(&scrape.prometheus);
         let mut keys = BTreeSet::new();

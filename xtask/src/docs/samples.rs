@@ -98,7 +98,8 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
     .try_for_each(|step| step.run(binaries, &export))
 }
 
-/// Returns the indented lines between `heading` and the next heading, at least one. A backslash joins two lines.
+/// Returns the indented lines between `heading` and the next heading. Fails if there are no such lines. A line that
+/// ends with a backslash is joined with the next line.
 pub(super) fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
     let page = page.replace("\\\n", "");
     let section = page.lines().skip_while(|line| *line != heading).skip(1);

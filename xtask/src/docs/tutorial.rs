@@ -28,7 +28,8 @@ const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
 const SET_QUOTA: Step<'static> =
     Step { command: "mezzo quota set eng --guarantee cpus:0.1 --limit cpus:1", expected: "" };
 
-/// A daemon's metrics after each command, concatenated. Some metrics exist only while a task runs.
+/// A daemon's metrics, fetched after each tutorial command and concatenated. Fetching them only once would miss the
+/// metrics that exist only while a task runs.
 #[derive(Default)]
 pub struct Scrape {
     /// Responses of `/metrics`.

@@ -60,7 +60,7 @@ const SELECTIONS: &[TestSelection] = &[
 /// Builds the tests and runs them in a single boot.
 ///
 /// # Errors
-/// When building or the machine fails, or a test does.
+/// When the build, the virtual machine or a test fails.
 pub fn run() -> Result<()> {
     host::prepare_to_test()?;
     host::prepare_machine()?;
