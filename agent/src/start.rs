@@ -78,8 +78,8 @@ pub enum AgentError {
     Identity(#[source] IdentityError),
     #[error("could not set up authentication and authorization")]
     Access(#[source] AccessError),
-    #[error("invalid --master")]
-    Master(#[source] MasterAddressError),
+    #[error(transparent)]
+    Master(MasterAddressError),
     #[error("could not use {path} as {what}; choose another with {flag}")]
     Directory {
         what: &'static str,
