@@ -1,4 +1,4 @@
-//! The first process of a container, in the kernel's terms.
+//! Low-level specification of a container's first process.
 
 use crate::{Confinement, Mount, Rootfs};
 

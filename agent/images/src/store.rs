@@ -5,8 +5,8 @@
 //! each item and hands out clones only under its lock. An item with a reference count of one is therefore unused, and
 //! stays unused until the lock is released.
 //!
-//! Records are written under the same lock, so that they change in the same order as the index. No thread waits for the
-//! disk while it holds the lock.
+//! Records are written under the same lock, so that they change in the same order as the index. They are synced only
+//! after the lock is released, so no thread waits for the disk while it holds the lock.
 
 mod blobs;
 mod catalog;

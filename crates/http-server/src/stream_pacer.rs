@@ -45,8 +45,8 @@ impl StreamPacer {
         Poll::Ready(!held.is_empty())
     }
 
-    /// Resets the count of opened streams. Call this when a read has to wait for the peer, because other tasks can run
-    /// during that wait.
+    /// Resets the count of opened streams. Call this when a read has to wait for the peer, because the connection then
+    /// yields to other tokio tasks anyway.
     pub(crate) fn pause(&mut self) {
         self.opened = 0;
     }

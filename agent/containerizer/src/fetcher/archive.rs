@@ -154,7 +154,7 @@ fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), F
             };
             return Err(FetchFault::Entry { path: path.display().to_string(), rule });
         }
-        // Start counting at the bytes that earlier entries have unpacked, because the size limit applies to the whole
+        // Start the byte counter at the total size of the earlier entries, because the size limit applies to the whole
         // archive.
         let mut content =
             LimitedDecoder { passed: unpacked, ..LimitedDecoder::new(entry, context) };

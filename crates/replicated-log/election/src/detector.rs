@@ -41,7 +41,7 @@ pub struct DetectorSettings {
     pub session_timeout: Duration,
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
-    /// Returns whether a master that ZooKeeper lists at this IP address is a candidate without verification. The
+    /// Returns whether a master that ZooKeeper lists at this IP address may be used without verifying it. The
     /// default returns true for every address. If the function returns false, the master must pass verification: the
     /// `zk://` URL must have a password, and changing the masters' path or the master's znode must require that
     /// password.

@@ -24,7 +24,7 @@ pub enum OperationFault {
     #[error("'{0}' has resources of several resource providers: use one operation for each")]
     SeveralProviders(&'static str),
     #[error(
-        "'{field}' has {resource} of the resource provider '{provider}': this version of Mezzo has no resource providers"
+        "'{field}' contains {resource} from the resource provider '{provider}': Mezzo does not support resource providers"
     )]
     NoProvider { field: &'static str, resource: String, provider: String },
     #[error(

@@ -319,8 +319,8 @@ fn each_rule_has_its_error_message() {
         ),
         (
             create(&volume("d", "").replacen('{', r#"{"provider_id": {"value": "p"}, "#, 1)),
-            "'create.volumes' has disk(dynamic web)[volume v][provider p]:64 of the resource provider \
-             'p': this version of Mezzo has no resource providers"
+            "'create.volumes' contains disk(dynamic web)[volume v][provider p]:64 from the resource \
+             provider 'p': Mezzo does not support resource providers"
                 .to_owned(),
         ),
     ];

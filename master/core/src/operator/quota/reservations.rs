@@ -53,7 +53,8 @@ impl Master {
         })
     }
 
-    /// After a reservation, rescinds offers to `rescindable` roles that no longer fit into the quotas.
+    /// After a reservation, rescinds the offers that no longer fit into the quotas. Rescinds only offers to
+    /// `rescindable` roles.
     pub(crate) fn rescind_for_reservation(
         &mut self,
         now: Now,
