@@ -100,7 +100,7 @@ pub enum MasterError {
     )]
     Follower(#[source] anyhow::Error),
     #[error(
-        "this master had to step down as leader, but raft did not change the leadership in time; \
+        "this master must stop leading, but raft did not change the leadership in time; \
          restarting the master to give up the leadership"
     )]
     Stranded,

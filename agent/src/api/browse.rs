@@ -30,8 +30,9 @@ static LISTS: HeavyWork = HeavyWork::new();
 
 /// Maximum length of the path of a listed directory. Every entry of the listing repeats the path.
 const LISTED_PATH_BYTES_MAX: usize = 4096;
-/// Maximum of the path's length times the number of entries in one listing. JSON escaping can make these bytes six
-/// times as large. With a path of 800 bytes, a listing can still have the maximum number of entries (20,000).
+/// Maximum number of bytes that the directory's path may take in one listing, which repeats the path in every entry.
+/// JSON escaping can multiply that size by six. With a path of 800 bytes, a listing can still have the maximum number of
+/// entries (20,000).
 const REPEATED_PATH_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).

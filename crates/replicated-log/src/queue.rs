@@ -92,7 +92,8 @@ pub(crate) struct Work {
     /// has ended before it sees the recipient's response to the snapshot.
     pub sent: Vec<StateSent>,
     pub commands: Vec<Command>,
-    /// The highest raft `Ready` number whose write has been synced in the background, if it has changed.
+    /// Number of the latest batch from raft-rs (a `Ready`) that has been synced in the background. `None` if that number
+    /// has not changed.
     pub written: Option<u64>,
     /// The application's applied index, if it has changed.
     pub applied: Option<u64>,

@@ -51,7 +51,7 @@ pub(crate) enum ReplicaError {
     )]
     Removed,
     #[error(
-        "this master had to step down as leader, but raft did not change the leadership in time; \
+        "this master must stop leading, but raft did not change the leadership in time; \
          restarting the master to give up the leadership"
     )]
     Stranded,

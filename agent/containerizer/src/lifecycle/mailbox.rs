@@ -143,8 +143,8 @@ impl Mailboxes {
     }
 }
 
-/// Queues a message in a container's mailbox. If the mailbox is nearly full, drops a signal and rejects a check.
-/// Returns `false` if the mailbox is closed or a check was rejected.
+/// Queues a message in a container's mailbox. If the mailbox is nearly full, the new message is dropped if it is a
+/// signal, and rejected if it is a check. Returns `false` if the mailbox is closed or a check was rejected.
 fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         tracing::warn!(?message, "dropped a signal: too many are queued for the container");

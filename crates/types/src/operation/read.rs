@@ -1,4 +1,4 @@
-//! Context-free validation of operation messages.
+//! Checks of an operation that need only its message, not the cluster's state.
 
 use std::collections::BTreeSet;
 

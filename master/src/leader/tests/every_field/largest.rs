@@ -8,9 +8,9 @@ use mezzo_proto::storage::v1::PutMaintenance;
 use super::shape::{PADDING_MIN, Shape, Sizes};
 use super::*;
 
-/// Maximum number of elements in a list, and total padding of the strings in each element. Their product exceeds
-/// `COMMAND_BYTES_MAX`. More elements would make the tests slow.
+/// Maximum number of elements in a list. More elements would make the tests slow.
 const ELEMENTS_MAX: usize = 10_000;
+/// Bytes of string padding per element, chosen so that a full list exceeds `COMMAND_BYTES_MAX`.
 const ELEMENT_BYTES: usize = 1000;
 
 /// A call to enlarge.
