@@ -29,7 +29,7 @@ pub(crate) struct Flags {
 
     /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
     /// RUST_LOG, or info]
-    #[arg(long, alias = "log_level", value_name = "LEVEL")]
+    #[arg(long, alias = "log_level", env = "MEZZO_LOG_LEVEL", value_name = "LEVEL")]
     log_level: Option<String>,
 
     #[command(subcommand)]
