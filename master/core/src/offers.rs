@@ -40,7 +40,7 @@ pub(crate) const EVENT_BYTES: usize = 1 << 20;
 /// Default duration of a decline filter, as in Mesos.
 const DEFAULT_REFUSE: Duration = Duration::from_secs(5);
 
-/// Interprets `Filters.refuse_seconds`: 5 s if absent or invalid, and at most a year. Zero means no filter.
+/// Interprets `Filters.refuse_seconds`: 5 s if absent or invalid, and at most a year.
 pub(crate) fn refuse_duration(filters: Option<&v1::Filters>) -> Duration {
     let Some(seconds) = filters.and_then(|f| f.refuse_seconds) else {
         return DEFAULT_REFUSE;
