@@ -54,7 +54,8 @@ pub struct ImageFlags {
 
     /// Comma-separated paths of this machine that tasks may mount as volumes; PATH:ro allows only reading.
     ///
-    /// With PATH:idmap, files keep their owners in an image. Root in the image then has the access of this machine's root to them.
+    /// With PATH:idmap, the files in PATH have the same owners inside the container as on this machine. Root in the
+    /// container can then access these files as this machine's root can.
     #[arg(long, env = "MEZZO_ALLOWED_HOST_PATHS", value_name = "PATH[:ro][:idmap],…")]
     #[arg(help_heading = "Images and volumes")]
     pub allowed_host_paths: Option<AllowedHostPaths>,

@@ -1,4 +1,4 @@
-//! Checks that run inside a task's container.
+//! Tests of health checks and general checks, which run inside a task's container.
 
 use super::*;
 

@@ -16,7 +16,7 @@ use crate::volumes::Visibility;
 
 /// Returns the files and directories that tasks must not read through the fetcher.
 pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
-    // List the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
+    // Include the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
     // mount point, and a path through that mount point would not pass through `work_dir`.
     let own =
         [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];

@@ -42,8 +42,8 @@ pub(crate) fn reported_resources(
             total.contains_resource(resource)
                 || total.contains_resource(&Resource { value, ..resource.clone() })
         }
-        // Keep the task's ports even if the agent has restarted with other port ranges. This is cheap, because
-        // `size::registration` limits the number of reported ranges.
+        // Keep the task's ports even if the agent has restarted with other port ranges. They take little memory,
+        // because `size::registration` limits the number of reported ranges.
         Value::Ranges(_) => total.iter().any(|own| own.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
