@@ -111,8 +111,8 @@ impl Core {
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };
         let count = ids.len() + usize::from(launch.launch_executor);
-        let capacity = self.check_capacity(&key.0, &launch.framework, count, bytes);
-        match target.and_then(|target| capacity.map(|()| target)) {
+        let admitted = self.check_admission(&key.0, &launch.framework, count, bytes);
+        match target.and_then(|target| admitted.map(|()| target)) {
             Ok(Target::New { user }) => self.start_executor(now, &key, launch, user, batch, tasks),
             Ok(Target::Running { container }) => {
                 self.executors.update(&key, |executor| executor.enqueue(batch));

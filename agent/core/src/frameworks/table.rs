@@ -86,14 +86,30 @@ impl Frameworks {
         }
     }
 
-    /// Adds a framework or replaces its description. Returns whether anything changed.
+    /// Checks that `info` keeps the user of a known framework. A framework cannot change its user, so another user means
+    /// another framework with the same id. That framework must not take over the sandboxes of existing tasks.
+    pub(crate) fn check_user(
+        &self,
+        id: &FrameworkId,
+        info: &v1::FrameworkInfo,
+    ) -> Result<(), String> {
+        if self.info(id).is_none_or(|known| known.user == info.user) {
+            return Ok(());
+        }
+        Err(format!(
+            "the agent still has tasks or executors of a framework with the id '{id}' and another \
+             user; wait until they have ended, or subscribe without an id"
+        ))
+    }
+
+    /// Adds a framework or replaces its description, unless that would change its user. Returns whether anything changed.
     pub(crate) fn put(
         &mut self,
         id: &FrameworkId,
         info: Arc<v1::FrameworkInfo>,
         output: &mut Output,
     ) -> bool {
-        if self.info(id) == Some(&info) {
+        if self.info(id) == Some(&info) || self.check_user(id, &info).is_err() {
             return false;
         }
         output.view(ViewChange::Framework(id.clone(), info.clone()));

@@ -63,8 +63,8 @@ impl Core {
         received.drop_data();
         let mut task = Task::new(received, None);
         let workload = Workload::Task(task.deliver().info);
-        let capacity = self.check_capacity(&key.0, &framework, 1, task.bytes());
-        let (user, resources) = match (validated, capacity) {
+        let admitted = self.check_admission(&key.0, &framework, 1, task.bytes());
+        let (user, resources) = match (validated, admitted) {
             (Ok(valid), Ok(())) => valid,
             (Err(failure), _) | (_, Err(failure)) => {
                 return self.reject_task(now, &key, task, framework, &failure, changes);
@@ -126,17 +126,18 @@ impl Core {
         }
     }
 
-    /// Checks that a launch stays within the framework's limits on unacknowledged status updates, memory and tasks. The
-    /// launch adds `count` tasks and executors, which take `bytes` of memory in total.
-    pub(crate) fn check_capacity(
+    /// Checks that a launch keeps the framework's user, and stays within its limits on unacknowledged status updates,
+    /// memory and tasks. The launch adds `count` tasks and executors, which take `bytes` of memory in total.
+    pub(crate) fn check_admission(
         &self,
         framework: &FrameworkId,
         info: &v1::FrameworkInfo,
         count: usize,
         bytes: usize,
     ) -> Result<(), Failure> {
-        self.updates
-            .check_capacity(framework, info.principal.as_deref())
+        self.frameworks
+            .check_user(framework, info)
+            .and_then(|()| self.updates.check_capacity(framework, info.principal.as_deref()))
             .and_then(|()| self.frameworks.check_memory(framework, info, bytes))
             .and_then(|()| self.frameworks.check_count(info, count))
             .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))

@@ -1,7 +1,7 @@
 //! The lifecycle of a task, from its launch until its terminal update is acknowledged.
 
 use mezzo_agent_container::{ContainerEvent, LaunchStage};
-use mezzo_proto::internal::v1::{LaunchPosition, RunTask, master_to_agent};
+use mezzo_proto::internal::v1::{LaunchPosition, RunTask, UpdateFramework, master_to_agent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_types::Resources;
@@ -172,4 +172,18 @@ fn updates_carry_position_of_last_launch() {
     let updates = world.effects.iter().filter_map(super::update);
     let sequences: Vec<_> = updates.map(|sent| sent.last_launch.unwrap().sequence).collect();
     assert_eq!(sequences, [1, 1]);
+}
+
+/// Simulates an attack: a framework takes the id of a framework whose task still runs, to become the user by which
+/// access to the task's sandbox is authorized.
+#[test]
+fn framework_with_tasks_keeps_its_user() {
+    let mut world = World::registered();
+    world.running("t");
+    let other = v1::FrameworkInfo { user: "bob".into(), ..framework(&[]) };
+    let update = UpdateFramework { framework_info: Some(other.clone()) };
+    world.master(master_to_agent::Message::UpdateFramework(Box::new(update)));
+    world.run(&task("u"), other);
+    assert!(world.latest("u").message().contains("another user"));
+    assert_eq!(world.core.frameworks.info(&"f".into()).unwrap().user, "nobody");
 }
