@@ -171,6 +171,9 @@ impl View {
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, info) => {
+                if state.framework_user(&id).as_ref() != Some(&info.user) {
+                    state.forget_history_of_other_users(&id, &info.user);
+                }
                 state.frameworks.insert(id, info);
             }
             ViewChange::FrameworkGone(id) => {
@@ -192,7 +195,8 @@ impl View {
             ViewChange::ExecutorGone(framework, executor) => {
                 if let Some(executor) = state.executors.remove(&(framework, executor)) {
                     let bytes = memory_of(&*executor.info);
-                    state.completed_executors.push(executor, bytes);
+                    let user = state.framework_user(&executor.framework_id);
+                    state.completed_executors.push(executor, bytes, user);
                 }
             }
             ViewChange::Total(total) => state.total = *total,
@@ -406,7 +410,24 @@ impl State {
         entry.stage.send_replace(TaskStage::Ended);
         entry.task.stage = TaskStage::Ended;
         let bytes = entry.bytes();
-        self.completed.push(entry, bytes);
+        let user = self.framework_user(&entry.task.framework_id);
+        self.completed.push(entry, bytes, user);
+    }
+
+    /// Returns the user of a framework that has tasks or executors on the agent.
+    fn framework_user(&self, id: &FrameworkId) -> Option<String> {
+        self.frameworks.get(id).map(|info| info.user.clone())
+    }
+
+    /// Forgets the history of earlier frameworks with this id and another user. The ACLs are checked against the user
+    /// found under a framework's id, so that history would otherwise pass to `user`.
+    fn forget_history_of_other_users(&mut self, id: &FrameworkId, user: &str) {
+        self.completed.remove_of_other_users(user, |entry| entry.task.framework_id == *id);
+        self.completed_executors
+            .remove_of_other_users(user, |executor| executor.framework_id == *id);
+        self.completed_frameworks.retain(|old| {
+            old.user == user || old.id.as_ref().is_none_or(|old| old.value != id.as_str())
+        });
     }
 
     fn put_task(&mut self, task: Box<TaskView>) {

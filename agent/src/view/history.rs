@@ -8,7 +8,15 @@ pub(super) struct History<T> {
     items_max: usize,
     bytes_max: usize,
     bytes: usize,
-    items: VecDeque<(usize, T)>,
+    items: VecDeque<Record<T>>,
+}
+
+#[derive(Debug)]
+struct Record<T> {
+    item: T,
+    bytes: usize,
+    /// The user of the item's framework when the item completed, if known.
+    framework_user: Option<String>,
 }
 
 impl<T> History<T> {
@@ -17,20 +25,29 @@ impl<T> History<T> {
     }
 
     /// Adds an item of size `bytes`, and evicts the oldest items beyond the limits.
-    pub(super) fn push(&mut self, item: T, bytes: usize) {
+    pub(super) fn push(&mut self, item: T, bytes: usize, framework_user: Option<String>) {
+        let bytes = bytes + framework_user.as_ref().map_or(0, String::len);
         self.bytes += bytes;
-        self.items.push_back((bytes, item));
+        self.items.push_back(Record { item, bytes, framework_user });
         while self.items.len() > self.items_max
             || (self.items.len() > 1 && self.bytes > self.bytes_max)
         {
-            let Some((bytes, _)) = self.items.pop_front() else { return };
-            self.bytes -= bytes;
+            let Some(oldest) = self.items.pop_front() else { return };
+            self.bytes -= oldest.bytes;
         }
+    }
+
+    /// Removes the items that `is_selected` accepts, unless their framework's user was `user`.
+    pub(super) fn remove_of_other_users(&mut self, user: &str, is_selected: impl Fn(&T) -> bool) {
+        self.items.retain(|record| {
+            !is_selected(&record.item) || record.framework_user.as_deref() == Some(user)
+        });
+        self.bytes = self.items.iter().map(|record| record.bytes).sum();
     }
 
     /// Returns the items, the oldest first.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + Clone {
-        self.items.iter().map(|(_, item)| item)
+        self.items.iter().map(|record| &record.item)
     }
 }
 
@@ -42,7 +59,7 @@ mod tests {
     fn oldest_items_are_forgotten_beyond_either_limit() {
         let mut history = History::new(3, 100);
         let mut push = |item, bytes| {
-            history.push(item, bytes);
+            history.push(item, bytes, None);
             history.iter().copied().collect::<Vec<u8>>()
         };
         for item in 1..=3 {

@@ -261,7 +261,7 @@ mod tests {
     use std::sync::Arc;
 
     use mezzo_access::Principal;
-    use mezzo_agent_core::{TaskStage, ViewChange};
+    use mezzo_agent_core::{ExecutorPhase, TaskStage, ViewChange};
 
     use super::*;
 
@@ -285,16 +285,20 @@ mod tests {
     const TASKS: [(&str, &str, Option<&str>); 3] =
         [("ann", "task-ann", None), ("ann", "task-root", Some("root")), ("bob", "task-bob", None)];
 
+    fn put_framework(view: &View, id: &str, user: &str) {
+        let info = v1::FrameworkInfo {
+            id: Some(v1::FrameworkId { value: id.to_owned() }),
+            user: user.to_owned(),
+            ..v1::FrameworkInfo::default()
+        };
+        view.apply(ViewChange::Framework(id.into(), Arc::new(info)));
+    }
+
     /// Creates a view with frameworks that are named after their users.
     fn view() -> View {
         let view = View::default();
         for name in ["ann", "bob"] {
-            let info = v1::FrameworkInfo {
-                id: Some(v1::FrameworkId { value: name.to_owned() }),
-                user: name.to_owned(),
-                ..v1::FrameworkInfo::default()
-            };
-            view.apply(ViewChange::Framework(name.into(), Arc::new(info)));
+            put_framework(&view, name, name);
         }
         for (framework, id, user) in TASKS {
             let user = user.map(str::to_owned);
@@ -377,5 +381,54 @@ mod tests {
             |id: &str| view().check_sandbox(&caller, &"ann".into(), &id.into(), None).is_ok();
         assert!(may_read("task-ann"));
         assert!(!may_read("task-root") && !may_read("forgotten"));
+    }
+
+    /// Creates a view in which bob's framework has completed, with its task and the executor `executor-bob`.
+    fn view_after_bob() -> View {
+        let view = view();
+        let info = v1::ExecutorInfo {
+            executor_id: v1::ExecutorId { value: "executor-bob".to_owned() },
+            framework_id: Some(v1::FrameworkId { value: "bob".to_owned() }),
+            ..v1::ExecutorInfo::default()
+        };
+        view.apply(ViewChange::Executor(Box::new(ExecutorView {
+            framework_id: "bob".into(),
+            executor_id: "executor-bob".into(),
+            info: Arc::new(info),
+            role: String::new(),
+            container: "c-executor-bob".into(),
+            pid: None,
+            phase: ExecutorPhase::Subscribed,
+            resources: Resources::default(),
+        })));
+        view.apply(ViewChange::ExecutorGone("bob".into(), "executor-bob".into()));
+        view.apply(ViewChange::TaskGone("bob".into(), "task-bob".into()));
+        view.apply(ViewChange::FrameworkGone("bob".into()));
+        view
+    }
+
+    /// The attack: ann subscribes with the id of bob's removed framework and launches a task on the agent.
+    #[test]
+    fn later_framework_with_same_id_inherits_no_sandboxes_or_history() {
+        let view = view_after_bob();
+        put_framework(&view, "bob", "ann");
+        for id in ["task-bob", "executor-bob"] {
+            let container = ContainerId::from(format!("c-{id}").as_str());
+            let may_read = |principal: &str| {
+                view.check_sandbox(&caller(principal), &"bob".into(), &id.into(), Some(&container))
+                    .is_ok()
+            };
+            assert!(!may_read("ann") && may_read("ops"), "{id}");
+            assert!(answers(&view, "ann").iter().all(|seen| !seen.contains(id)), "{id}");
+        }
+        assert!(view.frameworks().completed_frameworks.is_empty());
+    }
+
+    #[test]
+    fn returning_framework_keeps_its_history() {
+        let view = view_after_bob();
+        put_framework(&view, "bob", "bob");
+        assert_eq!(view.tasks().completed_tasks.len(), 1);
+        assert_eq!(view.executors().completed_executors.len(), 2);
     }
 }
