@@ -137,9 +137,17 @@ impl State {
 }
 
 impl Viewer<'_> {
+    /// Returns whether the caller may perform `action` for `user`, or for all users if the user is unknown.
+    fn may(&self, action: Action, user: Option<&str>) -> bool {
+        match user {
+            Some(_) => self.caller.may(action, user),
+            None => self.caller.may_all(action),
+        }
+    }
+
     fn sees_framework(&self, id: &str) -> bool {
         let Some(users) = &self.users else { return true };
-        self.caller.may(Action::ViewFrameworks, users.get(id).map(String::as_str))
+        self.may(Action::ViewFrameworks, users.get(id).map(String::as_str))
     }
 
     /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
@@ -147,7 +155,7 @@ impl Viewer<'_> {
     fn sees(&self, action: Action, framework: &str, own: Option<&str>) -> bool {
         let Some(users) = &self.users else { return true };
         let user = own.or_else(|| users.get(framework).map(String::as_str));
-        self.sees_framework(framework) && self.caller.may(action, user)
+        self.sees_framework(framework) && self.may(action, user)
     }
 
     fn sees_task(&self, task: &v1::Task) -> bool {
@@ -164,7 +172,7 @@ impl Viewer<'_> {
         let framework = &entry.task.framework_id;
         let user = state.sandbox_user(entry);
         self.sees_tasks_of(framework, user.as_deref())
-            || self.caller.may(Action::AccessSandboxes, user.as_deref())
+            || self.may(Action::AccessSandboxes, user.as_deref())
     }
 
     fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
@@ -264,6 +272,7 @@ mod tests {
     use mezzo_agent_core::{ExecutorPhase, TaskStage, ViewChange};
 
     use super::*;
+    use crate::view::COMPLETED_FRAMEWORKS_MAX;
 
     /// Creates a caller. The ACLs restrict `ann` to workloads that run as her, and allow other principals everything.
     fn caller(principal: &str) -> Caller {
@@ -430,5 +439,20 @@ mod tests {
         put_framework(&view, "bob", "bob");
         assert_eq!(view.tasks().completed_tasks.len(), 1);
         assert_eq!(view.executors().completed_executors.len(), 2);
+    }
+
+    /// The attack: other frameworks push bob's framework out of the history, so that the user of its tasks is unknown.
+    #[test]
+    fn rule_that_denies_one_user_hides_tasks_of_forgotten_framework() {
+        let view = view_after_bob();
+        for number in 0..COMPLETED_FRAMEWORKS_MAX {
+            let id = number.to_string();
+            put_framework(&view, &id, "ann");
+            view.apply(ViewChange::FrameworkGone(id.as_str().into()));
+        }
+        let acls =
+            r#"{"view_tasks": [{"principals": {"type": "NONE"}, "users": {"values": ["bob"]}}]}"#;
+        let caller = Caller::new(Some(Principal("ann".into())), Arc::new(acls.parse().unwrap()));
+        assert!(view.seen_by(&caller).tasks().completed_tasks.is_empty());
     }
 }
