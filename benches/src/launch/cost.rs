@@ -64,7 +64,7 @@ pub(super) async fn measure(
             spent.iter().sum(),
             "ms/task",
             &format!(
-                "CPU time per task: master {m:.3} ms, agent {a:.3} ms, launcher including containers and tasks \
+                "CPU time per task: master {m:.3} ms, agent {a:.3} ms, launcher (with its containers and tasks) \
                  {l:.3} ms"
             ),
         ),
@@ -73,7 +73,7 @@ pub(super) async fn measure(
             calls.iter().sum::<u64>() as f64,
             "syscalls/task",
             &format!(
-                "system calls per task: master {mc:.0}, agent {ac:.0}, launcher including containers and tasks \
+                "system calls per task: master {mc:.0}, agent {ac:.0}, launcher (with its containers and tasks) \
                  {lc:.0}"
             ),
         ),
