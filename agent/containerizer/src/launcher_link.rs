@@ -67,7 +67,7 @@ impl LauncherLink {
         {
             tracing::warn!(
                 error = chain(&error),
-                "could not reserve the agent's port: other users could listen on that port while \
+                "could not reserve the agent's port, so other users could listen on it while \
                  the agent is down"
             );
         }

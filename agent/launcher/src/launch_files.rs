@@ -24,7 +24,7 @@ pub struct LaunchFiles<F> {
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<F>,
     /// The cgroup file for the CPU quota. The quota, [`ProcessSpec::late_limit`], is written to it just before the
-    /// command starts. `None` if the quota is empty.
+    /// command starts. `None` if there is no quota to write.
     pub late_limit: Option<F>,
     /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The container's first process sends a byte when its
     /// namespaces and mounts are ready, and waits until the agent sends a byte back. The launch fails if the agent

@@ -13,8 +13,8 @@ pub enum Violation {
     #[error("status update stream {stream}: two updates have the uuid {uuid}")]
     RepeatedUuid { stream: String, uuid: String },
     #[error(
-        "status update stream {stream} has a retry timer due at {timer:?}, but the timer is \
-         missing from the timer list or the stream has no update to resend"
+        "status update stream {stream} expects a retry at {timer:?}, but either that retry is \
+         not scheduled or there is no update to resend"
     )]
     Timer { stream: String, timer: Option<u64> },
     #[error(

@@ -181,8 +181,7 @@ impl Statistics {
         }
     }
 
-    /// Drops the counters of a completed framework. The API lists only the most recently completed frameworks, so older
-    /// counters are not needed.
+    /// Drops the counters of a completed framework that the API no longer lists.
     pub(crate) fn forget_framework(&mut self, id: &FrameworkId) {
         if self.frameworks.contains_key(id) {
             Arc::make_mut(&mut self.frameworks).remove(id);

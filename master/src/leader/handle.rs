@@ -162,7 +162,8 @@ impl Handle {
         Ok(Subscription { stream, name, events: receiver, handle })
     }
 
-    /// Carries out a call on the subscription named by a `Mesos-Stream-Id`, which the same principal must have opened.
+    /// Carries out a call on the subscription that a `Mesos-Stream-Id` names. The caller must be the principal that
+    /// opened this subscription.
     pub(crate) async fn call_named(
         &self,
         name: Option<&str>,

@@ -27,8 +27,8 @@ pub enum RecoverError {
     #[error(
         "the checkpointed reservation or volume {kept} needs {wanted}, but the configured \
          resources have only {left} after applying the preceding reservations and volumes. Restore \
-         the old --resources, and destroy the volume or release the reservation before you reduce \
-         them. Or remove the work directory to join as a new agent, which loses all tasks and \
+         the old --resources. To reduce the resources, first destroy the volume or release the \
+         reservation. Or remove the work directory to join as a new agent, which loses all tasks and \
          volumes"
     )]
     Reservations { kept: String, wanted: String, left: String },

@@ -83,8 +83,8 @@ impl OfferFilters {
         self.by.entry(client).or_default().insert(agent);
     }
 
-    /// Returns until when the client's decline filters block the offer, or `None` if they do not block it. A client is
-    /// a framework in a role.
+    /// Returns the time at which the decline filters of a client (a framework in a role) stop blocking the offer, or
+    /// `None` if they do not block it.
     pub(super) fn blocks(
         &self,
         client: NodeId,
