@@ -86,8 +86,9 @@ impl<'a> NewRoot<'a> {
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 
-    /// Changes to the command's working directory. Call it after all mounts. [`check_working_directory`] walks up from
-    /// there to check permissions, and would skip a volume's top directory if a later mount covered it.
+    /// Changes to the command's working directory. Call it after all mounts. [`check_working_directory`] checks the
+    /// permissions of each directory from the working directory upwards. If a volume were mounted after this call, that
+    /// check would miss the volume's top directory.
     pub fn enter_working_directory(&self, owners: Owners) -> Result<(), Errno> {
         fchdir(open_or_create(path(&self.spec.working_directory), true, owners)?)
     }

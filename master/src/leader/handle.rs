@@ -180,7 +180,7 @@ impl Handle {
         self.call(stream, call, task_infos).await
     }
 
-    /// Carries out a call on a subscription.
+    /// Carries out a call of the framework that is subscribed on `stream`.
     async fn call(
         &self,
         stream: Option<StreamId>,

@@ -22,8 +22,8 @@ const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other
 /// principals.
 const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
-/// Maximum number of download slots; each slot in use occupies a thread. The slots beyond `FRAMEWORK_SLOTS` are
-/// reserved for principals that have no slot yet.
+/// Maximum number of download slots; each slot in use occupies a thread. Once `FRAMEWORK_SLOTS` slots are in use
+/// in total, only a principal that has no slot yet gets another.
 const SLOTS: usize = 128;
 
 /// Identifies a launch that has or awaits a download slot. A later launch has a higher number.

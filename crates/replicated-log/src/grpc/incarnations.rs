@@ -33,7 +33,7 @@ struct PeerIncarnation {
     rival: Option<Bytes>,
 }
 
-/// Shows that the process behind an incoming stream is accepted as the node that it claims to be. The permit also tells
+/// Proof that the sender of an incoming stream was accepted under the node id that it claims. The permit also tells
 /// the stream when another process takes over that node id.
 #[derive(Debug)]
 pub(super) struct StreamPermit {

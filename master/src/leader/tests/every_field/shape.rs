@@ -1,4 +1,4 @@
-//! Encodes a template with longer strings and longer lists.
+//! Encodes a sample message after padding its strings and lengthening its lists.
 
 use prost_types::field_descriptor_proto::Label;
 
