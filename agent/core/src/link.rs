@@ -85,9 +85,20 @@ impl Core {
         if deferred.try_overtake(&dependencies, used) {
             return self.dispatch(now, id, message);
         }
-        match deferred.push(message, dependencies, self.operations.total()) {
-            Ok(()) => self.dispatch_deferred(now),
-            Err(reason) => self.close_link(id, reason),
+        deferred.push(&message, dependencies, self.operations.total());
+        self.dispatch_deferred(now);
+        self.limit_deferred(now);
+    }
+
+    /// Fails the CREATE operations that the deferred messages wait for, until the remaining messages fit their memory
+    /// limit. This loses no message and keeps their order. Closing the link would drop the messages of all frameworks.
+    fn limit_deferred(&mut self, now: Now) {
+        while self.link.deferred_mut().is_some_and(|deferred| deferred.is_over_limit())
+            && let Some(operation) = self.operations.creating_uuid()
+        {
+            let message = "could not create the volume: too many messages from the master are \
+                 waiting for this operation; try again later";
+            self.volumes_made(now, operation, Err(message.to_owned()));
         }
     }
 

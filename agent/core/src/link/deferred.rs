@@ -15,20 +15,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
 use mezzo_types::{FrameworkId, Resources};
+use prost::Message as _;
 
 use super::dependencies::{Dependencies, ResourceUse};
 use super::headroom::Headroom;
 use super::position_of;
 use crate::tasks::TaskKey;
 
-/// Maximum number of messages from the master that wait while a volume is being created. That normally takes
-/// milliseconds. Beyond this limit, the agent closes the connection and reconnects.
-const DEFERRED_MAX: usize = 4096;
+/// Maximum memory of the waiting messages, enough for the largest ACCEPT. Beyond this limit, the agent fails the CREATE
+/// that they wait for.
+const DEFERRED_BYTES_MAX: usize = 128 << 20;
+/// Bytes added to the size of a message for each task that it launches, and at least once. This way the memory limit
+/// also bounds the number of status updates that the waiting messages cause at once.
+const OVERHEAD_BYTES: usize = 2 << 10;
+
+#[derive(Debug)]
+struct Entry {
+    /// A decoded message would take more memory, and would keep the connection's whole receive buffer allocated.
+    encoded: Vec<u8>,
+    dependencies: Dependencies,
+    /// The amount that counts towards [`DEFERRED_BYTES_MAX`].
+    bytes: usize,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredMessages {
     /// The messages, numbered in the order of their arrival.
-    queue: BTreeMap<u64, (MasterToAgent, Dependencies)>,
+    queue: BTreeMap<u64, Entry>,
+    /// Sum of the `bytes` of all entries.
+    bytes: usize,
     next_number: u64,
     /// The task and the number of each kill in `queue`.
     kills: BTreeSet<(TaskKey, u64)>,
@@ -46,6 +61,10 @@ pub(super) struct DeferredMessages {
 impl DeferredMessages {
     pub(super) fn len(&self) -> usize {
         self.queue.len()
+    }
+
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.bytes > DEFERRED_BYTES_MAX
     }
 
     /// Returns the position of the last launch or operation that was queued.
@@ -74,20 +93,13 @@ impl DeferredMessages {
         }
     }
 
-    /// Queues a message. `total` is the agent's current resources. Fails with the reason for closing the link if the
-    /// queue is full.
+    /// Queues a message. `total` is the agent's current resources.
     pub(super) fn push(
         &mut self,
-        message: MasterToAgent,
+        message: &MasterToAgent,
         dependencies: Dependencies,
         total: &Resources,
-    ) -> Result<(), &'static str> {
-        if self.queue.len() >= DEFERRED_MAX {
-            return Err(
-                "too many messages from the master were queued while the agent was creating a \
-                 persistent volume",
-            );
-        }
+    ) {
         if self.queue.is_empty() && self.current.is_none() {
             self.headroom = Headroom::new(total);
         }
@@ -96,13 +108,15 @@ impl DeferredMessages {
         for role in changed_roles(&dependencies) {
             *self.roles.entry(role.clone()).or_default() += 1;
         }
-        self.last_position = position_of(&message).unwrap_or(self.last_position);
-        if let Some(task) = task_to_kill(&message) {
+        self.last_position = position_of(message).unwrap_or(self.last_position);
+        if let Some(task) = task_to_kill(message) {
             self.kills.insert((task, self.next_number));
         }
-        self.queue.insert(self.next_number, (message, dependencies));
+        let encoded = message.encode_to_vec();
+        let bytes = encoded.len() + overhead_bytes(message);
+        self.bytes += bytes;
+        self.queue.insert(self.next_number, Entry { encoded, dependencies, bytes });
         self.next_number += 1;
-        Ok(())
     }
 
     /// Removes the queued kills of a task.
@@ -110,8 +124,9 @@ impl DeferredMessages {
         let kills = self.kills.range((task.clone(), 0)..=(task.clone(), u64::MAX));
         for kill @ (_, number) in &Vec::from_iter(kills.cloned()) {
             self.kills.remove(kill);
-            if let Some((_, dependencies)) = self.queue.remove(number) {
-                decrement(&mut self.frameworks, &dependencies.framework);
+            if let Some(entry) = self.queue.remove(number) {
+                self.bytes -= entry.bytes;
+                decrement(&mut self.frameworks, &entry.dependencies.framework);
             }
         }
     }
@@ -125,12 +140,22 @@ impl DeferredMessages {
                 decrement(&mut self.roles, role);
             }
         }
-        let (number, (message, dependencies)) = self.queue.pop_first()?;
+        let (number, Entry { encoded, dependencies, bytes }) = self.queue.pop_first()?;
+        self.bytes -= bytes;
+        // Decoding cannot fail, because `push` encoded the message.
+        let message = MasterToAgent::decode(encoded.as_slice()).unwrap_or_default();
         if let Some(task) = task_to_kill(&message) {
             self.kills.remove(&(task, number));
         }
         self.current = Some(dependencies);
         Some(message)
+    }
+}
+
+fn overhead_bytes(message: &MasterToAgent) -> usize {
+    match &message.message {
+        Some(Message::RunTaskGroup(run)) => OVERHEAD_BYTES * run.task_infos.len().max(1),
+        _ => OVERHEAD_BYTES,
     }
 }
 

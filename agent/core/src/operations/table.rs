@@ -115,6 +115,11 @@ impl Operations {
         self.creating.is_some()
     }
 
+    /// Returns the UUID of the operation that is creating volumes.
+    pub(crate) fn creating_uuid(&self) -> Option<Uuid16> {
+        self.creating.as_ref().map(|(request, _)| request.uuid)
+    }
+
     pub(super) fn begin_creating(&mut self, request: Request, plan: ValidatedOperation) {
         self.creating = Some((request, plan));
     }

@@ -12,8 +12,7 @@ use mezzo_types::Uuid16;
 
 use super::Operation;
 
-/// Maximum number of a principal's pending operations on one agent. The value allows a large ACCEPT. It is below 4096,
-/// because a busy agent reconnects once that many messages are waiting.
+/// Maximum number of a principal's pending operations on one agent. The value allows a large ACCEPT.
 const PENDING_OPERATIONS_MAX: usize = 3000;
 
 /// Size of a principal's pending operations on one agent at which the master refuses the next operation. Master and

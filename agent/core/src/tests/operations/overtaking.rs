@@ -210,3 +210,38 @@ fn crash_keeps_overtaking_launch_and_drops_waiting_operations() {
     assert!(world.records.tasks.contains_key(&("g".to_owned(), "t".to_owned())));
     assert_eq!(world.records.last_launch.sequence, 4);
 }
+
+#[test]
+fn thousands_of_waiting_launches_and_kills_do_not_close_link() {
+    let mut world = creating();
+    let ids = Vec::from_iter((0..4400).map(|number| format!("t{number}")));
+    for id in &ids {
+        world.run_as("f", id, Vec::new());
+        world.kill_as("f", "unknown");
+    }
+    world.run_as("g", "other", Vec::new());
+    assert_eq!(world.launches(), ["other"]);
+    world.made(2, Ok(()));
+    assert_eq!(world.state(2), Some(OperationState::OperationFinished));
+    assert_eq!(world.launches(), ids);
+}
+
+#[test]
+fn too_many_waiting_bytes_fail_creation_and_lose_no_message() {
+    let mut world = creating();
+    world.run_as("f", "first", Vec::new());
+    world.apply(3, create("w"));
+    let data = vec![0; 16 << 20].into();
+    let message = ExecutorMessage { framework_id: "f".into(), data, ..ExecutorMessage::default() };
+    for _ in 0..8 {
+        world.master(master_to_agent::Message::ExecutorMessage(message.clone()));
+    }
+    world.run_as("f", "second", Vec::new());
+    assert_eq!(world.launches(), ["first", "second"]);
+    // The executor does not exist, so the agent counts each message that it handles as invalid.
+    assert_eq!(world.core.statistics().messages_invalid, 8);
+
+    // The agent ignores the late result of a creation that it has failed.
+    world.made(2, Ok(()));
+    assert_eq!([world.state(2), world.state(3)], [Some(OperationState::OperationFailed); 2]);
+}
