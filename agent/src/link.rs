@@ -28,10 +28,15 @@ use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 use crate::link::dial::dial;
 use crate::link::local_masters::{LocalMasters, is_own};
 
-/// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task and every
-/// operation sends an update at once, so the limit must exceed their number. Otherwise each new link would overflow
-/// again.
-const OUTGOING_MAX: usize = 65_536;
+/// Maximum number of queued messages to the master; overflow closes the link. The room above [`OUTGOING_PAUSE`] is for
+/// the replies to messages that the agent has already read.
+const OUTGOING_MAX: usize = 262_144;
+/// Number of queued messages to the master at which the agent stops reading from the master. Otherwise a framework
+/// could overflow the queue with launches that the agent rejects. The value exceeds the number of updates that tasks
+/// and operations send at once after a reconnect.
+const OUTGOING_PAUSE: usize = 65_536;
+/// Interval at which an agent that has stopped reading checks the queue again.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
@@ -113,9 +118,8 @@ impl LinkHandle {
                 let framework = FrameworkId::from(of_executor.framework_id.as_str());
                 let principal = principal_of(&framework);
                 let bytes = of_executor.data.len() + MESSAGE_OVERHEAD_BYTES;
-                // Executor messages may fill only half of the send queue. The rest is kept for other messages, because
-                // a full queue closes the connection to the master, which affects all frameworks.
-                let has_room = self.outgoing.capacity() > OUTGOING_MAX / 2;
+                // Executor messages must not make the agent stop reading from the master, which affects all frameworks.
+                let has_room = queued(&self.outgoing) < OUTGOING_PAUSE / 2;
                 let held = self.memory.hold(&framework, principal, bytes, message);
                 let Some(message) = held.filter(|_| has_room) else {
                     tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
@@ -132,6 +136,19 @@ impl LinkHandle {
             // The stream has closed, so drop the message. The event loop is about to receive `LinkEvent::Down`.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
+    }
+}
+
+fn queued<M>(outgoing: &mpsc::Sender<M>) -> usize {
+    outgoing.max_capacity() - outgoing.capacity()
+}
+
+/// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Polls the queue,
+/// because reserving a slot would only wait for a queue that is completely full.
+async fn wait_for_room<M>(outgoing: &mpsc::WeakSender<M>) {
+    let is_busy = |queue: mpsc::Sender<M>| !queue.is_closed() && queued(&queue) >= OUTGOING_PAUSE;
+    while outgoing.upgrade().is_some_and(is_busy) {
+        tokio::time::sleep(ROOM_CHECK_INTERVAL).await;
     }
 }
 
@@ -443,17 +460,22 @@ async fn forward(
     events: &mpsc::Sender<LinkEvent>,
     successor: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
+    let outgoing = handle.outgoing.downgrade();
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
     let mut successor = std::pin::pin!(successor);
     loop {
+        let next_message = async {
+            wait_for_room(&outgoing).await;
+            stream.incoming.message().await
+        };
         tokio::select! {
             // Resolves when the event loop drops its handle. Cancel-safe, because the same future is polled again in
             // each iteration.
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
-            message = stream.incoming.message() => match message {
+            message = next_message => match message {
                 Ok(Some(message)) => {
                     let message = Box::new(message);
                     let bytes = message.encoded_len().min(INCOMING_BYTES_MAX) as u32;
@@ -630,7 +652,7 @@ mod tests {
         let (outgoing, _waiting) = mpsc::channel(OUTGOING_MAX);
         let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
         let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
-        for number in 0..2 * OUTGOING_MAX {
+        for number in 0..2 * OUTGOING_PAUSE {
             let message = mezzo_proto::internal::v1::ExecutorMessage {
                 framework_id: (number / 1000).to_string(),
                 ..Default::default()
@@ -638,7 +660,26 @@ mod tests {
             let message = Some(agent_to_master::Message::ExecutorMessage(message));
             handle.send(AgentToMaster { message }, |_| None).unwrap();
         }
-        assert!(handle.outgoing.capacity() >= OUTGOING_MAX / 2);
+        assert!(queued(&handle.outgoing) <= OUTGOING_PAUSE / 2);
+    }
+
+    /// Simulates an attack: a framework causes status updates faster than the master reads them.
+    #[tokio::test]
+    async fn backlog_of_updates_pauses_reading_and_does_not_close_link() {
+        use futures::FutureExt;
+
+        let (outgoing, mut waiting) = mpsc::channel(OUTGOING_MAX);
+        let weak = outgoing.downgrade();
+        let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
+        let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
+        for _ in 0..=OUTGOING_PAUSE {
+            handle.send(AgentToMaster::default(), |_| None).unwrap();
+        }
+        for _ in 0..2 {
+            assert!(wait_for_room(&weak).now_or_never().is_none());
+            assert!(waiting.recv().await.is_some());
+        }
+        assert!(wait_for_room(&weak).now_or_never().is_some());
     }
 
     /// Simulates an attack on the agent's memory: executors send large messages faster than the master reads them.
