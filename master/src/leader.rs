@@ -10,6 +10,7 @@ pub(crate) mod fair_queue;
 pub(crate) mod handle;
 pub(crate) mod inbox;
 pub(crate) mod leadership;
+pub(crate) mod link_backlog;
 pub(crate) mod log_entries;
 pub(crate) mod outbox;
 pub(crate) mod queue;
@@ -36,8 +37,9 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::leader::audit::Audit;
 use crate::leader::confirmations::Confirmations;
-use crate::leader::handle::Message;
+use crate::leader::handle::{EXECUTOR_MESSAGE_QUEUE, Message};
 use crate::leader::inbox::Inbox;
+use crate::leader::link_backlog::Unsent;
 use crate::leader::log_entries::{Entries, TooLarge};
 use crate::leader::outbox::{Destination, Outbox};
 use crate::metrics::Meters;
@@ -79,7 +81,7 @@ const REMOVALS_MAX: usize = 4096;
 enum Outgoing {
     Event(Box<Event>),
     CloseStream,
-    Agent(Box<MasterToAgent>),
+    Agent(Box<MasterToAgent>, Option<Unsent>),
     CloseLink,
     Answer(Result<Answer, Refusal>),
 }
@@ -90,7 +92,7 @@ impl Outgoing {
     fn is_greeting(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Subscribed as i32),
-            Self::Agent(message) => {
+            Self::Agent(message, _) => {
                 matches!(message.message, Some(master_to_agent::Message::Registered(_)))
             }
             _ => false,
@@ -100,7 +102,7 @@ impl Outgoing {
     fn is_heartbeat(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Heartbeat as i32),
-            Self::Agent(message) => {
+            Self::Agent(message, _) => {
                 matches!(message.message, Some(master_to_agent::Message::Ping(_)))
             }
             _ => false,
@@ -141,6 +143,8 @@ pub(crate) struct Leader<L> {
     view: View,
     statistics: watch::Sender<Statistics>,
     inbox: Inbox,
+    /// Effects that were taken from the core in this round and are not carried out yet.
+    effects: VecDeque<(Effect, Option<Unsent>)>,
     streams: HashMap<StreamId, queue::Sender<Event>>,
     /// Bytes of events that were queued since the total size of all event queues was last checked.
     unmeasured_bytes: usize,
@@ -189,6 +193,7 @@ impl<L: Log> Leader<L> {
             view,
             statistics,
             inbox,
+            effects: VecDeque::new(),
             streams: HashMap::new(),
             unmeasured_bytes: 0,
             links: HashMap::new(),
@@ -344,7 +349,26 @@ impl<L: Log> Leader<L> {
         self.check_disk_space(&input);
         self.audit.input(&input);
         self.core.handle(self.clock.now(), input);
+        self.collect_effects();
         mezzo_fault_points::hit!("master.input.handled");
+    }
+
+    /// Takes the effects of the last input from the core, and counts the messages to agents against the sender of that
+    /// input. Messages to executors do not count, because they are dropped instead.
+    fn collect_effects(&mut self) {
+        while let Some(effect) = self.core.poll_effect() {
+            let unsent = match &effect {
+                Effect::Agent { link, message, .. } if !is_for_executor(message) => {
+                    self.inbox.count_unsent(*link, queued_bytes(message))
+                }
+                _ => None,
+            };
+            self.effects.push_back((effect, unsent));
+        }
+    }
+
+    fn next_effect(&mut self) -> Option<(Effect, Option<Unsent>)> {
+        self.effects.pop_front().or_else(|| Some((self.core.poll_effect()?, None)))
     }
 
     /// Tells the core whether the disk is full, before an input that may add persistent state.
@@ -390,7 +414,7 @@ impl<L: Log> Leader<L> {
     /// Carries out all pending effects of the core, including any further effects that they trigger.
     fn settle(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
-        while let Some(effect) = self.core.poll_effect() {
+        while let Some((effect, unsent)) = self.next_effect() {
             self.audit.effect(&effect);
             match effect {
                 Effect::Persist(command) => {
@@ -411,7 +435,7 @@ impl<L: Log> Leader<L> {
                 }
                 Effect::Agent { link, message, after } => {
                     let to = Destination::of(link, &message, after);
-                    self.send(to, after, Outgoing::Agent(message));
+                    self.send(to, after, Outgoing::Agent(message, unsent));
                 }
                 Effect::CloseLink { link, after } => {
                     self.send(Destination::Link(link), after, Outgoing::CloseLink);
@@ -490,7 +514,7 @@ impl<L: Log> Leader<L> {
             (Destination::Stream(stream), Outgoing::Event(_)) => {
                 self.end_stream(stream, REASON.to_owned());
             }
-            (Destination::Link(link) | Destination::Removals(link), Outgoing::Agent(_)) => {
+            (Destination::Link(link) | Destination::Removals(link), Outgoing::Agent(..)) => {
                 self.end_link(link);
             }
             (_, close) => self.deliver(to, close),
@@ -532,23 +556,23 @@ impl<L: Log> Leader<L> {
                 // Dropping the sender closes the stream once the framework has read the queued events.
                 self.streams.remove(&stream);
             }
-            (Destination::Link(link) | Destination::Removals(link), Outgoing::Agent(message)) => {
+            (
+                Destination::Link(link) | Destination::Removals(link),
+                Outgoing::Agent(message, unsent),
+            ) => {
                 mezzo_fault_points::hit!("master.agent.sending");
                 let Some(messages) = self.links.get(&link) else { return };
-                // Drop messages for executors when the queue is half full. Otherwise a framework could overflow the
+                // Drop messages for executors when the queue is long. Otherwise a framework could overflow the
                 // queue, which would close the link and lose the queued launches.
-                let of_executor =
-                    matches!(message.message, Some(master_to_agent::Message::ExecutorMessage(_)));
-                if of_executor && messages.is_half_full() {
+                if is_for_executor(&message) && messages.has_reached(EXECUTOR_MESSAGE_QUEUE) {
                     tracing::debug!(
                         link = link.0,
-                        "dropped a message for an executor: the agent's message queue is at least \
-                         half full"
+                        "dropped a message for an executor: the agent's message queue is too long"
                     );
                     return;
                 }
-                let bytes = message.encoded_len() + size_of::<MasterToAgent>();
-                if let Err(full) = messages.send(message, bytes) {
+                let bytes = queued_bytes(&message);
+                if let Err(full) = messages.send_counted(message, bytes, unsent) {
                     tracing::warn!(
                         link = link.0,
                         waiting = full.messages,
@@ -597,6 +621,15 @@ impl<L: Log> Leader<L> {
         // Notify the core now, because the connection may be slow to close.
         self.core.handle(self.clock.now(), Input::StreamClosed { stream });
     }
+}
+
+fn is_for_executor(message: &MasterToAgent) -> bool {
+    matches!(message.message, Some(master_to_agent::Message::ExecutorMessage(_)))
+}
+
+/// Returns the size that a message counts as in an agent's queue.
+fn queued_bytes(message: &MasterToAgent) -> usize {
+    message.encoded_len() + size_of::<MasterToAgent>()
 }
 
 /// Returns whether the command removes tasks whose terminal updates were acknowledged.

@@ -54,11 +54,15 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
         queue.messages.push_back(message);
     }
 
-    /// Takes the next message. Messages of one caller keep their order.
-    pub(crate) fn pop(&mut self) -> Option<(C, M)> {
-        let (used, caller) = self.waiting.pop_first()?;
+    /// Takes the next message of a caller that is not paused. Messages of one caller keep their order.
+    pub(crate) fn pop(&mut self, is_paused: impl Fn(&C) -> bool) -> Option<(C, M)> {
+        let next = self.waiting.iter().find(|(_, caller)| !is_paused(caller))?.clone();
+        let (used, caller) = self.waiting.take(&next)?;
+        // A caller saves up no credit while it is paused.
+        let used = used.max(self.reached);
         self.reached = used;
         let queue = self.callers.get_mut(&caller)?;
+        queue.used = used;
         let message = queue.messages.pop_front()?;
         if !queue.messages.is_empty() {
             self.waiting.insert((used, caller.clone()));
@@ -90,7 +94,7 @@ mod tests {
     /// millisecond.
     fn take(fair_queue: &mut FairQueue<&'static str, u32>, count: usize) -> Vec<&'static str> {
         let mut next = || {
-            let (caller, _) = fair_queue.pop()?;
+            let (caller, _) = fair_queue.pop(|_| false)?;
             fair_queue
                 .charge(caller, Duration::from_millis(if caller == "greedy" { 1000 } else { 1 }));
             Some(caller)
@@ -144,10 +148,10 @@ mod tests {
         for caller in 0..10_000 {
             fair_queue.push(caller, 0);
             fair_queue.push(caller, 1);
-            let taken = [fair_queue.pop(), fair_queue.pop()];
+            let taken = [fair_queue.pop(|_| false), fair_queue.pop(|_| false)];
             assert_eq!(taken, [Some((caller, 0)), Some((caller, 1))]);
             fair_queue.charge(caller, Duration::from_millis(1));
-            assert_eq!(fair_queue.pop(), None);
+            assert_eq!(fair_queue.pop(|_| false), None);
         }
         assert!(fair_queue.callers.len() <= IDLE_MAX + 1, "{}", fair_queue.callers.len());
     }

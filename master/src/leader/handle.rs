@@ -20,9 +20,12 @@ use crate::leader::queue::{self, QueueLimits, queue};
 /// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows is disconnected with
 /// an error. The limits are high because a single RECONCILE can queue 100,000 updates.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
-/// Limits of an agent's message queue. One ACCEPT of the maximum size can queue tens of thousands of task launches at
-/// once, and the queue must have room for more than that.
-pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes: 64 << 20 };
+/// Limits of an agent's message queue. They leave room for the most that one caller can queue before its calls wait
+/// (see `link_backlog.rs`), for messages to executors, and for the messages of other callers.
+pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 262_144, bytes: 256 << 20 };
+/// Length of an agent's message queue at which messages to executors are dropped.
+pub(crate) const EXECUTOR_MESSAGE_QUEUE: QueueLimits =
+    QueueLimits { messages: 32_768, bytes: 32 << 20 };
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
 /// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents wait.

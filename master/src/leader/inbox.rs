@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mezzo_master_core::{Input, Refusal, StreamId};
+use mezzo_master_core::{Input, LinkId, Refusal, StreamId};
 use tokio::sync::mpsc;
 
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
+use crate::leader::link_backlog::{LinkBacklog, Unsent};
 
 /// Maximum memory of one caller's waiting calls. A limit on connections would not bound this memory, because a call
 /// stays queued after its client disconnects. The content of a large call is not counted here, because the global
@@ -21,6 +22,8 @@ use crate::leader::handle::Message;
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;
+/// Interval at which an idle leader loop checks whether a paused caller may continue.
+const RESUME_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -48,6 +51,7 @@ pub(crate) struct Inbox {
     streams: HashMap<StreamId, Caller>,
     /// Sender of the message that was taken last; `None` if that was an agent.
     last: Option<Caller>,
+    backlog: LinkBacklog<Caller>,
 }
 
 impl Inbox {
@@ -67,25 +71,26 @@ impl Inbox {
             in_turn,
             streams,
             last: None,
+            backlog: LinkBacklog::default(),
         }
     }
 
     /// Returns the next message, alternating between agents and other senders, or `None` once all handles are
     /// dropped. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<Message> {
-        if let Some(message) = self.try_recv() {
-            return Some(message);
-        }
-        // Either arm may return `None` without checking the other channel, because both channels close at the same
-        // time: when the last `Handle` is dropped.
-        tokio::select! {
-            message = self.calls.recv() => {
-                self.file(message?);
-                self.next_call()
+        loop {
+            if let Some(message) = self.try_recv() {
+                return Some(message);
             }
-            message = self.agents.recv() => {
-                self.last = None;
-                message
+            // An arm may return `None` without checking the other channel, because both channels close at the same
+            // time: when the last `Handle` is dropped.
+            tokio::select! {
+                message = self.calls.recv() => self.file(message?),
+                message = self.agents.recv() => {
+                    self.last = None;
+                    return message;
+                }
+                () = tokio::time::sleep(RESUME_INTERVAL), if self.backlog.has_paused_callers() => {}
             }
         }
     }
@@ -109,6 +114,13 @@ impl Inbox {
         }
     }
 
+    /// Counts a message to an agent against the caller whose message was taken last; see [`LinkBacklog`].
+    pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
+        // Never pause `Others`: unrelated clients share that queue.
+        let caller = self.last.as_ref().filter(|caller| **caller != Caller::Others)?;
+        Some(self.backlog.add(caller, link, bytes))
+    }
+
     fn next_of_agents(&mut self) -> Option<Message> {
         let message = self.agents.try_recv().ok()?;
         self.last = None;
@@ -116,7 +128,8 @@ impl Inbox {
     }
 
     fn next_call(&mut self) -> Option<Message> {
-        let (caller, message) = self.fair_queue.pop()?;
+        self.backlog.resume_callers();
+        let (caller, message) = self.fair_queue.pop(|caller| self.backlog.is_paused(caller))?;
         self.in_turn.fetch_sub(1, Ordering::Relaxed);
         if let Some(waiting) = self.waiting_bytes.get_mut(&caller) {
             *waiting -= bytes_of(&message);
@@ -128,8 +141,7 @@ impl Inbox {
         Some(message)
     }
 
-    /// Queues a message, or refuses it if its caller has too many waiting calls. Never refuses while the queue is
-    /// empty.
+    /// Queues a message, or refuses it if its caller has too many waiting calls.
     fn file(&mut self, message: Message) {
         let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
         if bytes > 0 {
@@ -207,7 +219,8 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::leader::handle::Handle;
+    use crate::leader::handle::{Handle, LINK_QUEUE};
+    use crate::leader::queue::queue;
 
     #[test]
     fn refuses_only_principal_with_too_many_waiting_calls() {
@@ -231,5 +244,33 @@ mod tests {
         assert!(!is_refused("modest"));
         while inbox.try_recv().is_some() {}
         assert!(inbox.waiting_bytes.is_empty());
+    }
+
+    /// Simulates an attack: a principal causes messages to an agent faster than the agent reads them.
+    #[tokio::test]
+    async fn pauses_only_principal_whose_messages_to_an_agent_pile_up() {
+        let (_handle, mut inbox) = Handle::new();
+        let call = |principal: &str| {
+            let (request, principal) = (RequestId(1), Some(principal.to_owned()));
+            Message::Input(Input::Teardown { request, principal, framework: "f".into() })
+        };
+        for _ in 0..100 {
+            inbox.file(call("greedy"));
+        }
+        let (messages, mut agent) = queue(LINK_QUEUE);
+        // Each call causes as many bytes as an ACCEPT with the largest launches.
+        let bytes = 48 << 20;
+        while inbox.try_recv().is_some() {
+            let unsent = inbox.count_unsent(LinkId(1), bytes);
+            messages.send_counted(Box::new(()), bytes, unsent).expect("the queue has room");
+        }
+        assert_eq!(messages.waiting().messages, 2);
+
+        inbox.file(call("modest"));
+        assert!(inbox.try_recv().is_some());
+        assert!(inbox.try_recv().is_none());
+
+        let (resumed, _) = tokio::join!(inbox.recv(), agent.recv());
+        assert!(resumed.is_some());
     }
 }

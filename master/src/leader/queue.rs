@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::leader::link_backlog::Unsent;
+
 /// Capacity of a queue.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
@@ -39,7 +41,7 @@ struct Shared<M> {
 struct QueueState<M> {
     /// The messages with their sizes in bytes. A message struct takes kilobytes, so it is boxed to keep the slots of
     /// the `VecDeque` small. Otherwise the unused slots of tens of thousands of queues would waste memory.
-    messages: VecDeque<(usize, Box<M>)>,
+    messages: VecDeque<(usize, Box<M>, Option<Unsent>)>,
     bytes: usize,
     /// True once the sender or the receiver has been dropped.
     closed: bool,
@@ -70,6 +72,16 @@ impl<M> Sender<M> {
     /// Queues a message of size `bytes`. If the peer has disconnected, discards the message and returns `Ok`: the
     /// leader loop learns of the disconnect through a separate input.
     pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), QueueUsage> {
+        self.send_counted(message, bytes, None)
+    }
+
+    /// Queues a message like [`Self::send`], and keeps `unsent` until the message leaves the queue.
+    pub(crate) fn send_counted(
+        &self,
+        message: Box<M>,
+        bytes: usize,
+        unsent: Option<Unsent>,
+    ) -> Result<(), QueueUsage> {
         let mut waiting = self.shared.lock();
         if waiting.closed {
             return Ok(());
@@ -79,7 +91,7 @@ impl<M> Sender<M> {
             return Err(QueueUsage { messages: waiting.messages.len(), bytes: waiting.bytes });
         }
         waiting.bytes += bytes;
-        waiting.messages.push_back((bytes, message));
+        waiting.messages.push_back((bytes, message, unsent));
         drop(waiting);
         self.shared.changed.notify_one();
         Ok(())
@@ -87,8 +99,16 @@ impl<M> Sender<M> {
 
     /// Returns whether the queue is at least half full, by count or by bytes.
     pub(crate) fn is_half_full(&self) -> bool {
+        self.has_reached(QueueLimits {
+            messages: self.limits.messages / 2,
+            bytes: self.limits.bytes / 2,
+        })
+    }
+
+    /// Returns whether the queue has reached `limits`, by count or by bytes.
+    pub(crate) fn has_reached(&self, limits: QueueLimits) -> bool {
         let waiting = self.shared.lock();
-        waiting.messages.len() >= self.limits.messages / 2 || waiting.bytes >= self.limits.bytes / 2
+        waiting.messages.len() >= limits.messages || waiting.bytes >= limits.bytes
     }
 
     /// Returns the current backlog.
@@ -102,7 +122,7 @@ impl<M> Sender<M> {
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
         let mut waiting = self.shared.lock();
         if !waiting.closed {
-            waiting.messages = last.map(|last| (0, last)).into_iter().collect();
+            waiting.messages = last.map(|last| (0, last, None)).into_iter().collect();
             waiting.bytes = 0;
         }
     }
@@ -125,7 +145,7 @@ impl<M> Receiver<M> {
         loop {
             {
                 let mut waiting = self.shared.lock();
-                if let Some((bytes, message)) = waiting.messages.pop_front() {
+                if let Some((bytes, message, _)) = waiting.messages.pop_front() {
                     waiting.bytes -= bytes;
                     if waiting.messages.is_empty() && waiting.messages.capacity() > KEPT_ROOM {
                         waiting.messages.shrink_to(KEPT_ROOM);

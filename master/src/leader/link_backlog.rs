@@ -1,0 +1,78 @@
+//! Back pressure on callers whose messages to an agent pile up.
+//!
+//! A full queue closes the agent's link, which affects all frameworks on that agent. So the master counts the unsent
+//! messages that each caller has caused, and postpones the further calls of a caller that reaches the limit.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use mezzo_master_core::LinkId;
+
+/// Size of one caller's unsent messages to one agent at which the caller's calls wait. The call that reaches the limit
+/// can exceed it by about as much again.
+const UNSENT_BYTES_MAX: usize = 64 << 20;
+/// Minimum size that a message counts as. This way the limit also bounds the number of small messages.
+const MESSAGE_BYTES_MIN: usize = 1 << 10;
+/// Number of totals above which the totals of zero are removed, to limit memory.
+const IDLE_MAX: usize = 1024;
+
+/// Counts a message as unsent until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Unsent {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// The size of the unsent messages of each caller to each agent.
+#[derive(Debug)]
+pub(super) struct LinkBacklog<C> {
+    totals: HashMap<(C, LinkId), Arc<AtomicUsize>>,
+    /// The totals that have reached the limit, with their callers.
+    full: Vec<(C, Arc<AtomicUsize>)>,
+    /// The size of `totals` that triggers the next cleanup.
+    crowded: usize,
+}
+
+impl<C> Default for LinkBacklog<C> {
+    fn default() -> Self {
+        Self { totals: HashMap::new(), full: Vec::new(), crowded: IDLE_MAX }
+    }
+}
+
+impl<C: Clone + Eq + Hash> LinkBacklog<C> {
+    /// Counts a message of size `bytes`, and pauses the caller if it reaches the limit.
+    pub(super) fn add(&mut self, caller: &C, link: LinkId, bytes: usize) -> Unsent {
+        if self.totals.len() > self.crowded {
+            self.totals.retain(|_, total| total.load(Ordering::Relaxed) > 0);
+            self.crowded = IDLE_MAX.max(2 * self.totals.len());
+        }
+        let bytes = bytes.max(MESSAGE_BYTES_MIN);
+        let total = Arc::clone(self.totals.entry((caller.clone(), link)).or_default());
+        let before = total.fetch_add(bytes, Ordering::Relaxed);
+        if before < UNSENT_BYTES_MAX && before + bytes >= UNSENT_BYTES_MAX {
+            self.full.push((caller.clone(), Arc::clone(&total)));
+        }
+        Unsent { total, bytes }
+    }
+
+    /// Resumes the callers that are below the limit again.
+    pub(super) fn resume_callers(&mut self) {
+        self.full.retain(|(_, total)| total.load(Ordering::Relaxed) >= UNSENT_BYTES_MAX);
+    }
+
+    pub(super) fn is_paused(&self, caller: &C) -> bool {
+        self.full.iter().any(|(paused, _)| paused == caller)
+    }
+
+    pub(super) fn has_paused_callers(&self) -> bool {
+        !self.full.is_empty()
+    }
+}
