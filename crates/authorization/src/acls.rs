@@ -259,6 +259,35 @@ impl Acls {
         }
     }
 
+    /// Checks that `principal` may perform `action` on each of `objects`. An empty list needs the permission for at
+    /// least one object, because otherwise every principal could make such a request.
+    ///
+    /// # Errors
+    /// The ACLs deny the action for a listed object, or the list is empty and they deny the action for every object.
+    pub fn check_each<'a>(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        objects: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), AccessDenied> {
+        let mut objects = objects.into_iter().peekable();
+        if objects.peek().is_none() {
+            return self.check_any(principal, action);
+        }
+        objects.try_for_each(|object| self.check(principal, action, Some(object)))
+    }
+
+    /// Checks that `principal` may perform `action` on at least one object.
+    fn check_any(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
+        // Evaluate each object that a rule grants, because an earlier rule may deny that object. A pattern such as
+        // `a/%` matches itself, and `None` gets the same decision as an object that no rule lists.
+        let is_granted = (self.rules(action).iter())
+            .filter(|rule| rule.allows() && rule.principals.matches(principal))
+            .flat_map(|rule| rule.objects.listed())
+            .any(|object| self.allow(principal, action, Some(object)));
+        if is_granted { Ok(()) } else { self.check(principal, action, None) }
+    }
+
     fn is_administrator(&self, principal: Option<&str>) -> bool {
         self.administrators.matches(principal) && self.administrators.allow()
     }
@@ -363,6 +392,28 @@ mod tests {
         assert!(acls.allow_all(Some("ops"), Action::ViewTasks));
         let denied = acls.check_all(Some("dev"), Action::ViewTasks).expect_err("denied");
         assert_eq!(denied.verdict.reason, Reason::Rule(2));
+    }
+
+    #[test]
+    fn empty_list_needs_permission_for_some_object() {
+        let eng = r#"{"principals": {"values": ["a"]}, "roles": {"values": ["eng/%"]}}"#;
+        let not_eng = r#"{"principals": {"type": "NONE"}, "roles": {"values": ["eng/%"]}}"#;
+        let not_web = r#"{"principals": {"type": "NONE"}, "roles": {"values": ["eng/web"]}}"#;
+        let nothing = r#"{"principals": {"values": ["a"]}, "roles": {"type": "NONE"}}"#;
+        for (permissive, rules, is_allowed) in [
+            (false, vec![], false),
+            (false, vec![eng], true),
+            (false, vec![not_web, eng], true),
+            (false, vec![not_eng, eng], false),
+            (true, vec![not_eng], true),
+            (true, vec![eng, nothing], true),
+            (true, vec![nothing, eng], false),
+        ] {
+            let rules = rules.join(",");
+            let text = format!(r#"{{"permissive": {permissive}, "update_quotas": [{rules}]}}"#);
+            let checked = acls(&text).check_each(Some("a"), Action::UpdateQuotas, []);
+            assert_eq!(checked.is_ok(), is_allowed, "{text}");
+        }
     }
 
     #[test]

@@ -52,6 +52,14 @@ impl Names {
         }
     }
 
+    /// Returns the listed names and patterns. `ANY` and `NONE` list no names.
+    pub(crate) fn listed(&self) -> &[String] {
+        match self {
+            Names::Any | Names::None => &[],
+            Names::Some(names) => names,
+        }
+    }
+
     /// Returns whether a rule that matches these names allows the action. Only `NONE` denies.
     pub(crate) fn allow(&self) -> bool {
         *self != Names::None

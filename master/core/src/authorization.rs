@@ -128,8 +128,7 @@ pub(crate) fn may_subscribe(
     principal: Option<&str>,
     roles: &BTreeSet<String>,
 ) -> Result<(), AccessDenied> {
-    let each = |role: &String| acls.check(principal, Action::RegisterFrameworks, Some(role));
-    roles.iter().try_for_each(each)
+    acls.check_each(principal, Action::RegisterFrameworks, roles.iter().map(String::as_str))
 }
 
 /// Checks whether `principal` may apply the operation to an agent with the resources `total`.

@@ -56,6 +56,32 @@ fn rejects_subscription_to_unauthorized_role() {
 }
 
 #[test]
+fn framework_without_roles_needs_permission_for_some_role() {
+    let multi_role = v1::framework_info::capability::Type::MultiRole as i32;
+    let capabilities = vec![v1::framework_info::Capability { r#type: Some(multi_role) }];
+    let info = v1::FrameworkInfo { capabilities, ..framework_info(true) };
+    let mut cluster = cluster();
+    let stream = cluster.subscribe_as(Some("ann"), info.clone());
+    let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+
+    cluster.input(Input::Acls(Acls::closed().into()));
+    let entries = cluster.log.len();
+    let known =
+        v1::FrameworkInfo { id: Some(id.clone()), name: "renamed".to_owned(), ..info.clone() };
+    let updated = cluster.call(stream, &id, call::Type::UpdateFramework, |call| {
+        let update = call::UpdateFramework { framework_info: known.clone(), ..Default::default() };
+        call.update_framework = Some(Box::new(update));
+    });
+    assert!(matches!(updated, Err(Refusal::Forbidden(_))), "{updated:?}");
+    for info in [info, known] {
+        let stream = cluster.subscribe_as(Some("ann"), info);
+        let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
+        assert!(refused.contains("may not register_frameworks"), "{refused}");
+    }
+    assert_eq!(cluster.log.len(), entries);
+}
+
+#[test]
 fn privileged_container_needs_permission_for_root() {
     let mut cluster = cluster();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");

@@ -17,14 +17,15 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
     match call.r#type() {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
-            let mut roles = roles.map(|info| info.role.as_deref().unwrap_or(UNRESERVED_ROLE));
+            let roles = roles.map(|info| info.role.as_deref().unwrap_or(UNRESERVED_ROLE));
             // The core strips surrounding whitespace from role names before it sets their weights, so authorize the
             // stripped names.
-            roles.try_for_each(|role| one(Action::UpdateWeights, role.trim()))
+            caller.acls().check_each(caller.name(), Action::UpdateWeights, roles.map(str::trim))
         }
         Type::UpdateQuota => {
-            let mut quotas = call.update_quota.iter().flat_map(|update| &update.quota_configs);
-            quotas.try_for_each(|quota| one(Action::UpdateQuotas, &quota.role))
+            let quotas = call.update_quota.iter().flat_map(|update| &update.quota_configs);
+            let roles = quotas.map(|quota| quota.role.as_str());
+            caller.acls().check_each(caller.name(), Action::UpdateQuotas, roles)
         }
         Type::SetQuota => call.set_quota.iter().try_for_each(|set| {
             one(Action::UpdateQuotas, set.quota_request.role.as_deref().unwrap_or(UNRESERVED_ROLE))
@@ -99,6 +100,20 @@ mod tests {
         assert_eq!(denied(acls, &quotas(&["dev", "ops"])), Some(Action::UpdateQuotas));
         let old = r#"{"type":"REMOVE_QUOTA","remove_quota":{"role":"ops"}}"#;
         assert_eq!(denied(acls, old), Some(Action::UpdateQuotas));
+    }
+
+    /// The attack: each empty update writes an entry to the replicated log and a line to the audit log.
+    #[test]
+    fn denies_empty_update_without_permission() {
+        for (action, call) in [
+            (Action::UpdateWeights, r#"{"type":"UPDATE_WEIGHTS","update_weights":{}}"#),
+            (Action::UpdateQuotas, r#"{"type":"UPDATE_QUOTA","update_quota":{"force":true}}"#),
+        ] {
+            assert_eq!(denied(r#"{"permissive": false}"#, call), Some(action));
+            let rule = r#"{"principals": {"values": ["ann"]}, "roles": {"values": ["dev"]}}"#;
+            let acls = format!(r#"{{"permissive": false, "{action}": [{rule}]}}"#);
+            assert_eq!(denied(&acls, call), None);
+        }
     }
 
     #[test]
