@@ -148,6 +148,13 @@ pub(crate) fn may_operate(
             taken
                 .iter()
                 .try_for_each(|(_, reserver)| check(Action::UnreserveResources, reserver))?;
+            // If no reservation is removed, check every resource. `given` omits a reservation that is also in `source`,
+            // and is empty if `source` equals `resources`.
+            if taken.is_empty() {
+                resources
+                    .iter()
+                    .try_for_each(|resource| check(Action::ReserveResources, &role(resource)))?;
+            }
             let given = levels_beyond(resources, source);
             given.iter().try_for_each(|(role, _)| check(Action::ReserveResources, role))
         }

@@ -385,3 +385,40 @@ fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
         assert_eq!(checked.is_ok(), is_allowed, "{by}");
     }
 }
+
+/// Returns `resources` with a further dynamic reservation by ann for `role`.
+fn reserved(resources: &Resources, role: &str) -> Resources {
+    resources.push_reservation(&mezzo_types::Reservation {
+        role: role.into(),
+        kind: mezzo_types::ReservationKind::Dynamic,
+        principal: Some("ann".into()),
+        labels: mezzo_types::Labels::default(),
+    })
+}
+
+/// The attack: a RESERVE that changes nothing still writes to the replicated log and to the agent's disk.
+#[test]
+fn reserve_that_changes_nothing_needs_permission() {
+    let resources = reserved(&Resources::parse("cpus:1", "*").expect("resources"), "web");
+    let operation = ResourceOperation::Reserve { source: resources.clone(), resources };
+    let total = Resources::default();
+    may_operate(&Acls::closed(), Some("ann"), &operation, &total).expect_err("no permission");
+    may_operate(&acls(), Some("ann"), &operation, &total).expect("ann may reserve for web");
+}
+
+/// The attack: the memory's existing reservation for `db` hides that the CPUs get the same reservation.
+#[test]
+fn refinement_does_not_hide_reservation_for_parent_role() {
+    let acls =
+        r#"{"reserve_resources": [{"principals": {"type": "NONE"}, "roles": {"values": ["db"]}}]}"#;
+    let acls: Acls = acls.parse().expect("valid");
+    let for_db = |text| reserved(&Resources::parse(text, "*").expect("resources"), "db");
+    let check = |resources: Resources| {
+        let operation =
+            ResourceOperation::Reserve { source: resources.pop_reservation(), resources };
+        may_operate(&acls, Some("ann"), &operation, &Resources::default())
+    };
+    let refined = reserved(&for_db("mem:1"), "db/test");
+    check(refined.clone()).expect("ann may reserve for db/test");
+    check(refined + for_db("cpus:1")).expect_err("ann may not reserve for db");
+}
