@@ -81,9 +81,12 @@ pub(super) fn pull(
 
 pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), HttpError> {
     let audited = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
-    let reference = permitted(caller, name);
+    let reference = match permitted(caller, name) {
+        Ok(reference) => reference,
+        Err(refusal) => return audit(audited, Err(refusal)),
+    };
     let remove = move |images: &Images| {
-        images.remove(&reference?).map_err(|error| match error {
+        images.remove(&reference).map_err(|error| match error {
             RemoveError::NotFound { .. } => refusal(StatusCode::NOT_FOUND, &error),
             RemoveError::InUse { .. } => refusal(StatusCode::CONFLICT, &error),
             _ => internal(error),
@@ -99,9 +102,10 @@ pub(super) async fn prune(
     excluded: Vec<String>,
 ) -> Result<PruneImagesResponse, HttpError> {
     let audited = AuditGuard::new(caller, "PRUNE_IMAGES".to_owned());
-    let permission = caller.check(Action::PruneImages, None);
+    if let Err(denied) = caller.check(Action::PruneImages, None) {
+        return audit(audited, Err(denied.into()));
+    }
     let prune = move |images: &Images| {
-        permission?;
         let excluded = excluded.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
         let pruned = images.prune(&excluded).map_err(internal)?;
         Ok(PruneImagesResponse { images: pruned.images as u64, bytes: pruned.bytes })
@@ -142,4 +146,26 @@ fn internal(error: impl Error) -> HttpError {
 
 fn refusal(code: StatusCode, error: &impl Error) -> HttpError {
     HttpError { code, message: chain(error) }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use mezzo_agent_images::ImagesConfig;
+    use mezzo_authorization::Acls;
+
+    use super::*;
+
+    /// The attack: a caller without permissions disconnects while its request waits. The audit log then records an
+    /// interrupted request, and such lines are not rate-limited.
+    #[test]
+    fn denies_removal_and_pruning_without_waiting() {
+        let images = Images::new(ImagesConfig::new("/nonexistent"));
+        let caller = Caller::new(None, Acls::closed().into());
+        let removed = remove(&images, &caller, "app").now_or_never().expect("does not wait");
+        let pruned = prune(&images, &caller, Vec::new()).now_or_never().expect("does not wait");
+        for refusal in [removed.err(), pruned.err()] {
+            assert_eq!(refusal.map(|refusal| refusal.code), Some(StatusCode::FORBIDDEN));
+        }
+    }
 }
