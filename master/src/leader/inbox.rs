@@ -121,6 +121,14 @@ impl Inbox {
         Some(self.backlog.add(caller, link, bytes))
     }
 
+    /// Returns the principal that opened a framework stream, or `None` if the framework did not authenticate.
+    pub(crate) fn principal_of(&self, stream: StreamId) -> Option<&str> {
+        match self.streams.get(&stream)? {
+            Caller::Principal(principal) => Some(principal),
+            Caller::Framework(_) | Caller::Others => None,
+        }
+    }
+
     fn next_of_agents(&mut self) -> Option<Message> {
         let message = self.agents.try_recv().ok()?;
         self.last = None;

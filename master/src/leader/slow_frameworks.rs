@@ -1,6 +1,8 @@
 //! Handles frameworks that do not read their events. Each queue has its own limit; this module also limits
 //! their total size.
 
+use std::collections::BTreeMap;
+
 use mezzo_master_core::StreamId;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::scheduler::Event;
@@ -10,8 +12,8 @@ use prost::Message as _;
 use super::{Leader, Log};
 use crate::leader::queue::QueueUsage;
 
-/// Memory limit for the queued events of all frameworks. Beyond it, the framework with the largest backlog is
-/// disconnected.
+/// Memory limit for the queued events of all frameworks. Beyond it, frameworks are disconnected; see
+/// [`streams_to_end`].
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
 /// The total size of all event queues is checked each time this many bytes of events have been queued. It is not
@@ -67,6 +69,39 @@ fn queued_bytes(event: &Event, encoded: usize) -> usize {
     size_of::<Event>() + encoded.max(status)
 }
 
+/// The queued events of one framework.
+#[derive(Debug)]
+struct Backlog<'a> {
+    stream: StreamId,
+    principal: Option<&'a str>,
+    waiting: QueueUsage,
+}
+
+/// Returns the streams to end so that the remaining backlogs fit into [`EVENTS_BYTES_MAX`].
+///
+/// The principal that uses the most memory loses its largest backlog first. Otherwise a principal could fill the memory
+/// with many small backlogs, and a short burst of events would then disconnect another principal's framework.
+fn streams_to_end(mut backlogs: Vec<Backlog<'_>>) -> Vec<(StreamId, QueueUsage)> {
+    let mut total: usize = backlogs.iter().map(|backlog| backlog.waiting.bytes).sum();
+    backlogs.sort_unstable_by_key(|backlog| backlog.waiting.bytes);
+    let mut by_principal = BTreeMap::<_, (usize, Vec<(StreamId, QueueUsage)>)>::new();
+    for Backlog { stream, principal, waiting } in backlogs {
+        let (bytes, streams) = by_principal.entry(principal).or_default();
+        *bytes += waiting.bytes;
+        streams.push((stream, waiting));
+    }
+    let mut ended = Vec::new();
+    while total > EVENTS_BYTES_MAX
+        && let Some((bytes, streams)) = by_principal.values_mut().max_by_key(|(bytes, _)| *bytes)
+        && let Some((stream, waiting)) = streams.pop()
+    {
+        *bytes -= waiting.bytes;
+        total -= waiting.bytes;
+        ended.push((stream, waiting));
+    }
+    ended
+}
+
 impl<L: Log> Leader<L> {
     pub(super) fn deliver_event(&mut self, stream: StreamId, mut event: Box<Event>) {
         let Some(events) = self.streams.get(&stream) else { return };
@@ -92,17 +127,15 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Disconnects the frameworks with the largest backlogs until the total is within the limit.
+    /// Disconnects frameworks until the total size of all backlogs is within the limit.
     fn disconnect_largest_backlogs(&mut self) {
-        let waiting = self.streams.iter().map(|(stream, events)| (events.waiting(), *stream));
-        let mut waiting = Vec::from_iter(waiting);
-        waiting.sort_unstable_by_key(|(waiting, _)| waiting.bytes);
-        let mut total: usize = waiting.iter().map(|(waiting, _)| waiting.bytes).sum();
-        while total > EVENTS_BYTES_MAX
-            && let Some((greediest, stream)) = waiting.pop()
-        {
-            total -= greediest.bytes;
-            self.end_slow_stream(stream, greediest);
+        let backlogs = self.streams.iter().map(|(&stream, events)| Backlog {
+            stream,
+            principal: self.inbox.principal_of(stream),
+            waiting: events.waiting(),
+        });
+        for (stream, waiting) in streams_to_end(backlogs.collect()) {
+            self.end_slow_stream(stream, waiting);
         }
     }
 
@@ -128,6 +161,22 @@ mod tests {
     use mezzo_proto::v1::{ContainerStatus, NetworkInfo};
 
     use super::*;
+
+    /// Simulates an attack: a principal fills the memory with small backlogs, so that a burst of events gives another
+    /// principal's framework the largest backlog.
+    #[test]
+    fn ends_streams_of_principal_that_uses_most_memory() {
+        let backlog = |stream, principal, mebibytes: usize| Backlog {
+            stream: StreamId(stream),
+            principal: Some(principal),
+            waiting: QueueUsage { messages: 1, bytes: mebibytes << 20 },
+        };
+        let mut backlogs =
+            vec![backlog(0, "other", 5), backlog(1, "greedy", 2), backlog(2, "greedy", 3)];
+        backlogs.extend((3..254).map(|stream| backlog(stream, "greedy", 1)));
+        let ended = streams_to_end(backlogs).into_iter().map(|(stream, _)| stream.0);
+        assert_eq!(Vec::from_iter(ended), [2, 1]);
+    }
 
     #[test]
     fn shrinks_or_drops_oversized_events() {
