@@ -75,7 +75,7 @@ impl<M> Sender<M> {
         self.send_counted(message, bytes, None)
     }
 
-    /// Queues a message like [`Self::send`], and keeps `unsent` until the message leaves the queue.
+    /// Queues a message like [`Self::send`], and keeps `unsent` until the message leaves the queue or the queue closes.
     pub(crate) fn send_counted(
         &self,
         message: Box<M>,
@@ -130,7 +130,13 @@ impl<M> Sender<M> {
 
 impl<M> Drop for Sender<M> {
     fn drop(&mut self) {
-        self.shared.lock().closed = true;
+        let mut waiting = self.shared.lock();
+        waiting.closed = true;
+        // The peer may never read the remaining messages, so they must not keep their callers paused.
+        for (_, _, unsent) in &mut waiting.messages {
+            *unsent = None;
+        }
+        drop(waiting);
         self.shared.changed.notify_one();
     }
 }
@@ -179,7 +185,10 @@ impl<M> Shared<M> {
 
 #[cfg(test)]
 mod tests {
+    use mezzo_master_core::LinkId;
+
     use super::*;
+    use crate::leader::link_backlog::LinkBacklog;
 
     const BYTES: usize = 1 << 20;
 
@@ -217,6 +226,21 @@ mod tests {
         sender.end_with(Some(Box::new("too slow")));
         assert_eq!(receiver.recv().await.as_deref(), Some(&"too slow"));
         assert_eq!(receiver.recv().await, None);
+    }
+
+    #[test]
+    fn closing_resumes_callers_and_keeps_unread_messages() {
+        let (sender, receiver) = queue(QueueLimits::messages(1));
+        let mut backlog = LinkBacklog::default();
+        let unsent = backlog.add(&"caller", LinkId(1), 1 << 30);
+        sender.send_counted(Box::new(()), 1, Some(unsent)).expect("room");
+        backlog.resume_callers();
+        assert!(backlog.is_paused(&"caller"));
+
+        drop(sender);
+        backlog.resume_callers();
+        assert!(!backlog.is_paused(&"caller"));
+        assert!(!receiver.is_empty());
     }
 
     #[test]
