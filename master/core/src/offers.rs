@@ -92,7 +92,7 @@ impl Master {
             let principal = framework.principal().unwrap_or_default().to_owned();
             if excess_bytes > 0
                 && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
-                    || !self.offers.budgets.has_room(&principal, excess_bytes))
+                    || !self.offers.has_room(&principal, excess_bytes))
             {
                 // This offer would take the outstanding offers of the framework or its principal over their size limit.
                 // Return the resources to the allocator as if the framework had declined the offer.

@@ -11,9 +11,9 @@ use super::{EXCESS_BYTES_MAX, Offer};
 const PRINCIPAL_BYTES_MAX: usize = 8 * EXCESS_BYTES_MAX;
 
 /// The sum of [`Offer::excess_bytes`] for each principal that has large offers.
-pub(crate) struct OfferBudgets {
+pub(super) struct OfferBudgets {
     by_principal: BTreeMap<String, usize>,
-    pub(crate) bytes_max: usize,
+    pub(super) bytes_max: usize,
 }
 
 impl Default for OfferBudgets {

@@ -29,7 +29,7 @@ pub(crate) struct Offer {
 pub(crate) struct Offers {
     by_id: IdMap<OfferId, Offer>,
     next: u64,
-    pub(crate) budgets: OfferBudgets,
+    budgets: OfferBudgets,
 }
 
 /// Offers of one agent, or to one framework. Only [`Offers`] changes this list.
@@ -60,6 +60,16 @@ impl OfferIds {
 }
 
 impl Offers {
+    /// Returns whether `principal` may get another offer with these [`Offer::excess_bytes`].
+    pub(super) fn has_room(&self, principal: &str, excess_bytes: usize) -> bool {
+        self.budgets.has_room(principal, excess_bytes)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_principal_limit(&mut self, bytes: usize) {
+        self.budgets.bytes_max = bytes;
+    }
+
     /// Returns a new id for an offer or an inverse offer. The id starts with `master_id`.
     pub(crate) fn next_id(&mut self, master_id: &str) -> OfferId {
         let id = OfferId::from(format!("{master_id}-O{}", self.next));

@@ -51,7 +51,7 @@ fn large_offers_are_split_and_limited_per_framework() {
 #[test]
 fn large_offers_are_limited_per_principal() {
     let mut cluster = Cluster::new();
-    cluster.master.offers.budgets.bytes_max = 300_000;
+    cluster.master.offers.set_principal_limit(300_000);
     for link in 0..20 {
         register(&mut cluster, 100 + link, "agents", None).expect("admitted");
     }
