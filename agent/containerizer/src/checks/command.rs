@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use mezzo_agent_launcher::{
 };
 use mezzo_proto::v1;
 use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, recv};
 use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio::task;
 
+use super::report_socket::{Permits, ReportSocket};
 use super::{Checks, Target, context, process, timed_out};
-use crate::cgroups::watch_descriptor;
 use crate::{CommandLine, chain, value_of};
 
 /// Failure to start the check's command.
@@ -39,6 +39,7 @@ pub(super) async fn run_probe(
     target: Target,
     command: v1::CommandInfo,
     timeout: Option<Duration>,
+    permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
 ) -> CheckOutcome {
     let entered = {
@@ -48,7 +49,7 @@ pub(super) async fn run_probe(
         let (Ok(_of_framework), Ok(_turn)) = (of_framework, shared.starts.acquire().await) else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
-        task::spawn_blocking(move || enter(&checks, &target, &command, launcher)).await
+        task::spawn_blocking(move || enter(&checks, &target, &command, permits, launcher)).await
     };
     let socket = match entered {
         Ok(Ok(socket)) => socket,
@@ -73,8 +74,9 @@ fn enter(
     checks: &Checks,
     target: &Target,
     command: &v1::CommandInfo,
+    permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
-) -> Result<OwnedFd, StartError> {
+) -> Result<ReportSocket, StartError> {
     let failed = |error: &dyn std::error::Error| StartError::Agent(chain(error));
     let line = CommandLine::of(Some(command)).map_err(|error| StartError::Check(chain(&error)))?;
     let pidfd = process::open(target.process)?;
@@ -91,6 +93,7 @@ fn enter(
     let client = launcher()
         .ok_or_else(|| StartError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
     let (socket, report) = check_socket()?;
+    let socket = ReportSocket::new(socket, permits);
     let mut enter = EnterSpec {
         program: line.program,
         arguments: line.arguments,
@@ -126,14 +129,13 @@ fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
 }
 
 /// Waits for the command's result.
-async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
-    let socket = watch_descriptor(socket, Interest::READABLE)?;
+async fn outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
+    #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
+    let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
     loop {
         let mut packet = [0; CheckReport::SIZE];
         let mut ready = socket.readable().await?;
-        let received = ready.try_io(|socket| {
-            recv(socket.as_raw_fd(), &mut packet, MsgFlags::MSG_DONTWAIT).map_err(io::Error::from)
-        });
+        let received = ready.try_io(|socket| socket.get_ref().receive(&mut packet));
         let length = match received {
             // The readiness was spurious; wait again.
             Err(_) => continue,

@@ -21,6 +21,7 @@ mod exhaustion;
 mod http;
 mod network;
 mod process;
+mod report_socket;
 mod tls;
 
 #[cfg(test)]
@@ -110,12 +111,13 @@ impl Checks {
             Probe::Command(_) => &self.commands,
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
-        let Ok(_turn) = places.acquire(&target.framework, &target.principal).await else {
+        let Ok(permits) = places.acquire(&target.framework, &target.principal).await else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         match probe {
             Probe::Command(command) => {
-                command::run_probe(Arc::clone(self), target, command, timeout, launcher).await
+                command::run_probe(Arc::clone(self), target, command, timeout, permits, launcher)
+                    .await
             }
             Probe::Tcp { ipv6, port } => {
                 let connected = network::connect(&target, ipv6, port);
