@@ -262,6 +262,9 @@ fn run_in_namespaces(
         // the task's user or user namespace, the task can stop it with SIGSTOP.
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS)
             .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))?;
+        // Leave the launcher's process group. A group spans PID namespaces, so a task that takes over `mezzo-check`
+        // could otherwise signal the checks of other tasks.
+        setsid().map_err(|errno| Failure::new(Step::Session, errno))?;
         limit(child_context)?;
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))

@@ -409,3 +409,13 @@ fn output_of_container_and_entered_command_is_interleaved() {
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("kill");
     fixture.next_event();
 }
+
+/// The attack: a program that replaces `mezzo-check` signals its process group, to reach the checks of other tasks.
+#[test]
+fn check_shares_no_process_group_with_other_containers() {
+    let fixture = Fixture::new();
+    let pid = container(&fixture);
+    // Fields 5 and 6 are the process group and the session. They are 0 if their leader is outside the container.
+    let script = r#"test "$(cut -d ' ' -f 5,6 /proc/$PPID/stat)" = "$PPID $PPID""#;
+    assert_eq!(EnteredCommand::run(&fixture, pid, script).expect_ended(), 0);
+}
