@@ -153,13 +153,8 @@ impl Core {
     }
 }
 
-/// Returns the persistence id and the role of a volume, which together identify the volume on its agent.
-fn volume_key(resource: &Resource) -> Option<(&str, &str)> {
-    Some((resource.persistence_id()?, resource.reservation_role()?))
-}
-
-/// Returns the [key](volume_key) of the first volume in `volumes` whose key is already used in `total`.
+/// Returns the [key](Resource::volume_key) of the first volume in `volumes` whose key is already used in `total`.
 fn taken_key<'a>(total: &'a Resources, volumes: &'a Resources) -> Option<(&'a str, &'a str)> {
-    let taken: BTreeSet<_> = total.iter().filter_map(volume_key).collect();
-    volumes.iter().filter_map(volume_key).find(|key| taken.contains(key))
+    let taken: BTreeSet<_> = total.iter().filter_map(Resource::volume_key).collect();
+    volumes.iter().filter_map(Resource::volume_key).find(|key| taken.contains(key))
 }

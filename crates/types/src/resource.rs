@@ -319,6 +319,11 @@ impl Resource {
         self.disk.as_ref().and_then(|disk| disk.persistence_id())
     }
 
+    /// Returns the persistence id and the role of a volume. Together they identify the volume on its agent.
+    pub fn volume_key(&self) -> Option<(&str, &str)> {
+        Some((self.persistence_id()?, self.reservation_role()?))
+    }
+
     /// Returns whether the resources differ at most in amount. Volumes and indivisible disks must
     /// also have the same amount.
     pub fn is_alike(&self, other: &Resource) -> bool {

@@ -187,19 +187,14 @@ impl Master {
         let tasks = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
         let held = tasks.filter(|task| task.holds_resources).flat_map(|task| task.resources.iter());
         // Compare only keys, because thousands of tasks can share volumes that have thousands of labels.
-        let mut unused: BTreeSet<_> = volumes.iter().filter_map(volume_key).collect();
-        for key in held.filter_map(volume_key) {
+        let mut unused: BTreeSet<_> = volumes.iter().filter_map(Resource::volume_key).collect();
+        for key in held.filter_map(Resource::volume_key) {
             unused.remove(&key);
         }
         let is_used =
-            |volume: &Resource| volume_key(volume).is_some_and(|key| !unused.contains(&key));
+            |volume: &Resource| volume.volume_key().is_some_and(|key| !unused.contains(&key));
         volumes.filter(is_used).unallocated()
     }
-}
-
-/// Returns the persistence id and the role of a volume. Together they identify the volume on its agent.
-fn volume_key(resource: &Resource) -> Option<(&str, &str)> {
-    Some((resource.persistence_id()?, resource.reservation_role()?))
 }
 
 /// Describes the operation for the audit log.
