@@ -15,8 +15,11 @@ pub enum SystemCalls {
     Default,
     /// All system calls: the isolator installs no seccomp filter.
     All,
-    /// All system calls, except for creating user namespaces. In a new user namespace, a root task could mount the
-    /// cgroup file system and raise its own resource limits.
+    /// All system calls, except for taking the descriptors of another process. Tasks without an image share a user
+    /// namespace, so a task could otherwise take them from other tasks of its user.
+    AllButTakingDescriptors,
+    /// Like [`SystemCalls::AllButTakingDescriptors`], but also without new user namespaces. In a new user namespace, a
+    /// root task could mount the cgroup file system and raise its own resource limits.
     AllButUserNamespaces,
     /// The named profile.
     Profile(String),
@@ -72,6 +75,7 @@ pub struct SeccompIsolator {
     capabilities: u64,
     usual: Filter,
     root: Filter,
+    minimal: Filter,
 }
 
 impl SeccompIsolator {
@@ -82,7 +86,7 @@ impl SeccompIsolator {
             None => Filter::of_tasks(capabilities)?,
         };
         let root = Filter::of_root(capabilities)?;
-        Ok(SeccompIsolator { profiles, capabilities, usual, root })
+        Ok(SeccompIsolator { profiles, capabilities, usual, root, minimal: Filter::minimal()? })
     }
 }
 
@@ -95,6 +99,7 @@ impl Isolator for SeccompIsolator {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
             SystemCalls::Default => &self.usual,
+            SystemCalls::AllButTakingDescriptors => &self.minimal,
             SystemCalls::AllButUserNamespaces => &self.root,
             SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };

@@ -6,9 +6,13 @@ use super::*;
 impl Fixture {
     /// Runs a shell command as user `nobody` and returns its output.
     async fn run_as_nobody(&mut self, id: &str, line: &str, resources: &[v1::Resource]) -> String {
-        let mut task = spec(id, line);
-        task.user = "nobody".to_owned();
+        let mut task = as_nobody(spec(id, line));
         task.resources += Resources::from_proto(resources).expect("resources");
+        self.run_for_output(id, task).await
+    }
+
+    /// Runs the container `id` until it ends, and returns its output.
+    async fn run_for_output(&mut self, id: &str, task: ContainerSpec) -> String {
         self.containers.launch(task);
         self.started().await;
         self.exited().await;
@@ -41,6 +45,22 @@ fn volume(role: &str) -> v1::Resource {
                 "volume": {{"mode": "RW", "container_path": "data"}}}}}}]"#
     );
     Resources::parse(&json, "*").expect("a volume").to_proto().remove(0)
+}
+
+/// Makes the task opt out of seccomp.
+fn unconfined(spec: ContainerSpec) -> ContainerSpec {
+    with_task(spec, |task| {
+        let seccomp = Some(v1::SeccompInfo { unconfined: Some(true), ..Default::default() });
+        task.container = Some(v1::ContainerInfo {
+            r#type: v1::container_info::Type::Mesos as i32,
+            linux_info: Some(v1::LinuxInfo { seccomp, ..Default::default() }),
+            ..Default::default()
+        });
+    })
+}
+
+fn as_nobody(spec: ContainerSpec) -> ContainerSpec {
+    ContainerSpec { user: "nobody".to_owned(), ..spec }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,18 +118,46 @@ async fn executor_sees_volumes_when_it_gets_them() {
 async fn root_cannot_lift_its_limits_without_a_filter() {
     let mut f = Fixture::new().await;
     let line = "unshare --user --cgroup --mount true; test $? = 1 && unshare --help >/dev/null";
-    f.containers.launch(with_task(spec("c1", line), |task| {
-        let seccomp = Some(v1::SeccompInfo { unconfined: Some(true), ..Default::default() });
-        task.container = Some(v1::ContainerInfo {
-            r#type: v1::container_info::Type::Mesos as i32,
-            linux_info: Some(v1::LinuxInfo { seccomp, ..Default::default() }),
-            ..Default::default()
-        });
-    }));
+    f.containers.launch(unconfined(spec("c1", line)));
     f.started().await;
     assert_eq!(f.exited().await, CommandExit::Status(0), "{}", f.output("c1", "stderr"));
     f.containers.destroy(&"c1".into());
     f.destroyed("c1").await;
+    f.finish().await;
+}
+
+/// Connects to an abstract Unix socket and tries to take the listener's stdout. 77 is `SO_PEERPIDFD` and 438 is
+/// `pidfd_getfd`. A kernel before 6.5 lacks that socket option, so the script then tries the call on itself.
+const TAKE_DESCRIPTOR: &str = r#"
+import ctypes, os, socket, sys
+peer = socket.socket(socket.AF_UNIX)
+peer.connect("\0" + sys.argv[1])
+try: pidfd = peer.getsockopt(socket.SOL_SOCKET, 77)
+except OSError: pidfd = os.pidfd_open(os.getpid())
+taken = ctypes.CDLL(None, use_errno=True).syscall(438, pidfd, 1, 0)
+print("taken" if taken >= 0 else os.strerror(ctypes.get_errno()))
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn task_cannot_take_descriptors_of_another_task() {
+    let mut f = Fixture::new().await;
+    let name = format!("mezzo-test-{}", std::process::id());
+    let listen = format!(
+        r#"/usr/bin/python3 -c 'import signal, socket
+listener = socket.socket(socket.AF_UNIX); listener.bind("\0{name}"); listener.listen()
+print("listening", flush=True); signal.pause()'"#
+    );
+    f.containers.launch(as_nobody(spec("victim", &listen)));
+    f.started().await;
+    f.until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
+    let take = format!("/usr/bin/python3 -c '{TAKE_DESCRIPTOR}' {name}");
+    for (id, task) in [("c1", spec("c1", &take)), ("c2", unconfined(spec("c2", &take)))] {
+        let output = f.run_for_output(id, as_nobody(task)).await;
+        assert_eq!(output, "Operation not permitted\n", "{id}: {}", f.output(id, "stderr"));
+    }
+    f.containers.destroy(&"victim".into());
+    f.exited().await;
+    f.destroyed("victim").await;
     f.finish().await;
 }
 

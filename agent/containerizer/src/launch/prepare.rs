@@ -124,7 +124,8 @@ fn demand(
         _ if request.privileged => SystemCalls::All,
         SeccompRequest::Default => SystemCalls::Default,
         SeccompRequest::Unconfined if user.uid == 0 => SystemCalls::AllButUserNamespaces,
-        SeccompRequest::Unconfined => SystemCalls::All,
+        SeccompRequest::Unconfined if request.image.is_some() => SystemCalls::All,
+        SeccompRequest::Unconfined => SystemCalls::AllButTakingDescriptors,
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
     Ok(ContainerDemand { system_calls, privileged: request.privileged, ..demand })

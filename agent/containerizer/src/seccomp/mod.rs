@@ -20,6 +20,8 @@ const TASKS: &str = include_str!("tasks.json");
 /// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
 /// namespaces.
 const ROOT: &str = include_str!("root.json");
+/// Profile that allows every system call.
+const EMPTY: &str = include_str!("empty.json");
 /// Profile of the agent, inherited by all its children.
 const AGENT: &str = include_str!("agent.json");
 
@@ -54,12 +56,22 @@ pub enum ProfileError {
 }
 
 impl Filter {
-    /// Compiles a profile for processes that may have `capabilities` (bit N is capability N).
+    /// Compiles a profile for tasks that may have `capabilities` (bit N is capability N).
+    ///
+    /// The filter denies pidfd_getfd(2), whatever the profile says. `SO_PEERPIDFD` gives a task a pidfd for the peer of
+    /// a Unix socket, even in another PID namespace. With that call, the task could then take the descriptors of
+    /// another task of the same user, and reach its sandbox, volumes and secrets.
     ///
     /// # Errors
     /// Fails if the profile is malformed or libseccomp rejects it. Unknown system calls are skipped.
     pub fn new(profile: &str, capabilities: u64) -> Result<Filter, ProfileError> {
-        let filter = serde_json::from_str::<Profile>(profile)?.filter(capabilities)?;
+        let mut profile = serde_json::from_str::<Profile>(profile)?;
+        profile.deny("pidfd_getfd");
+        Filter::compile(&profile, capabilities)
+    }
+
+    fn compile(profile: &Profile, capabilities: u64) -> Result<Filter, ProfileError> {
+        let filter = profile.filter(capabilities)?;
         let memory = memfd_create(c"seccomp", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?;
         let mut file = File::from(memory);
         filter.export_bpf(&file)?;
@@ -74,15 +86,20 @@ impl Filter {
         Ok(Filter { is_usual: true, ..Filter::new(TASKS, capabilities)? })
     }
 
-    /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter only blocks the
+    /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter blocks the
     /// creation of user namespaces, in which the task could lift its own cgroup limits.
     pub fn of_root(capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::new(ROOT, capabilities)
     }
 
+    /// Compiles a filter that denies only what [`Filter::new`] always denies.
+    pub fn minimal() -> Result<Filter, ProfileError> {
+        Filter::new(EMPTY, 0)
+    }
+
     /// Compiles the filter for the agent and its children.
     pub fn of_agent() -> Result<Filter, ProfileError> {
-        Filter::new(AGENT, 0)
+        Filter::compile(&serde_json::from_str(AGENT)?, 0)
     }
 
     pub fn program(&self) -> &[u8] {

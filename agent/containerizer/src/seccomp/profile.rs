@@ -36,7 +36,7 @@ struct Architecture {
     sub_architectures: Option<Vec<String>>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Rule {
     #[serde(default)]
@@ -74,6 +74,16 @@ struct Conditions {
 }
 
 impl Profile {
+    /// Makes the system call `call` fail with EPERM, and removes it from all other rules.
+    pub(super) fn deny(&mut self, call: &str) {
+        for rule in &mut self.syscalls {
+            rule.names.retain(|name| name != call);
+            rule.name.take_if(|name| name == call);
+        }
+        let (names, action) = (vec![call.to_owned()], "SCMP_ACT_ERRNO".to_owned());
+        self.syscalls.push(Rule { names, action, ..Rule::default() });
+    }
+
     pub(super) fn filter(&self, capabilities: u64) -> Result<ScmpFilterContext, ProfileError> {
         let default = action(&self.default_action, self.default_errno_ret)?;
         let mut filter = ScmpFilterContext::new(default)?;
@@ -208,6 +218,8 @@ mod tests {
         for passed_over in [
             r#"{"names": ["of_next_year"], "action": "SCMP_ACT_ALLOW"}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ERRNO"}"#,
+            r#"{"names": ["pidfd_getfd"], "action": "SCMP_ACT_ALLOW"}"#,
+            r#"{"name": "pidfd_getfd", "action": "SCMP_ACT_ALLOW"}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "includes": {"minKernel": "99.0"}}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "excludes": {"minKernel": "3.0"}}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "includes": {"arches": ["s390x"]}}"#,
