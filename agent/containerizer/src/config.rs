@@ -119,6 +119,8 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
+    #[error("could not open /proc/self/mountinfo")]
+    MountTable(#[source] io::Error),
     #[error("could not open /dev/null")]
     Null(#[source] io::Error),
     #[error("could not detect this machine's cgroup layout")]

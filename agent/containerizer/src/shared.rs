@@ -18,6 +18,7 @@ use crate::checks::Checks;
 use crate::container::Containers;
 use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
+use crate::host::proc_mounts::ProcMounts;
 use crate::isolators::Isolators;
 use crate::launch::{LaunchLimits, UserNamespaces, create_top_directory, private_paths};
 use crate::launcher_link::LauncherLink;
@@ -53,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) recovered_accounts: Mutex<Vec<(AccountOwner, ContainerCgroup, Grant)>>,
     pub(crate) device_guard: OnceLock<DeviceGuard>,
     pub(crate) isolators: Isolators,
+    pub(crate) proc_mounts: ProcMounts,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Provisioner,
@@ -128,6 +130,7 @@ impl Shared {
             fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config))
                 .with_cache(images.clone()),
             provisioner: Provisioner::new(&config.work_dir, images),
+            proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,
             user_namespaces: UserNamespaces::default(),
             launch_limits: LaunchLimits::default(),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),

@@ -5,6 +5,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::host::mount_table::{MOUNT_TABLE, mounts};
+
 /// A resource controller that the agent uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Controller {
@@ -102,24 +104,22 @@ impl CgroupMounts {
             fs::read_to_string(path)
                 .map_err(|source| FactsError::Read { path: path.to_owned(), source })
         };
-        Self::parse(
-            &read(Path::new("/proc/self/mountinfo"))?,
-            &read(Path::new("/proc/self/cgroup"))?,
-            read,
-        )
+        let table = fs::read(MOUNT_TABLE)
+            .map_err(|source| FactsError::Read { path: MOUNT_TABLE.into(), source })?;
+        Self::parse(&table, &read(Path::new("/proc/self/cgroup"))?, read)
     }
 
     /// Builds the facts from the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the content of
     /// a file; it is called for `cgroup.controllers` of the v2 mount.
     pub fn parse(
-        mountinfo: &str,
+        mountinfo: &[u8],
         cgroup: &str,
         read: impl Fn(&Path) -> Result<String, FactsError>,
     ) -> Result<Self, FactsError> {
         let own = own_paths(cgroup);
         let mut hierarchies: Vec<Hierarchy> = Vec::new();
         let mut unified: Option<Hierarchy> = None;
-        for mount in mountinfo.lines().filter_map(Mount::parse) {
+        for mount in mounts(mountinfo) {
             match mount.kind {
                 "cgroup2" if unified.is_none() => {
                     let listed = read(&mount.mount_point.join("cgroup.controllers"))?;
@@ -180,49 +180,6 @@ impl CgroupMounts {
     pub fn hierarchy_of(&self, controller: Controller) -> Option<&Hierarchy> {
         self.hierarchies.iter().find(|h| h.controllers.contains(&controller))
     }
-}
-
-struct Mount<'a> {
-    mount_point: PathBuf,
-    kind: &'a str,
-    super_options: &'a str,
-}
-
-impl<'a> Mount<'a> {
-    /// Parses one line of mountinfo: `31 23 0:28 / /mount/point rw,opts [tags…] - type source superopts`.
-    fn parse(line: &'a str) -> Option<Self> {
-        let (left, right) = line.split_once(" - ")?;
-        let mut right = right.split(' ');
-        let kind = right.next()?;
-        let _source = right.next()?;
-        Some(Mount {
-            mount_point: PathBuf::from(unescape(left.split(' ').nth(4)?)),
-            kind,
-            super_options: right.next().unwrap_or_default(),
-        })
-    }
-}
-
-/// Decodes a path from mountinfo, where the kernel escapes space, tab, newline and backslash as three octal digits.
-fn unescape(field: &str) -> String {
-    let mut text = String::with_capacity(field.len());
-    let mut rest = field;
-    while let Some(at) = rest.find('\\') {
-        text.push_str(&rest[..at]);
-        let code = rest.get(at + 1..at + 4).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match code {
-            Some(code) if code.is_ascii() => {
-                text.push(char::from(code));
-                rest = &rest[at + 4..];
-            }
-            _ => {
-                text.push('\\');
-                rest = &rest[at + 1..];
-            }
-        }
-    }
-    text.push_str(rest);
-    text
 }
 
 /// Parses lines of `/proc/self/cgroup`, such as `4:cpu,cpuacct:/path` and `0::/path`, into controller names and path.

@@ -23,7 +23,7 @@ const HYBRID_MOUNTS: &str = "\
 ";
 
 fn facts(mounts: &str, own: &str, controllers: &'static str) -> CgroupMounts {
-    CgroupMounts::parse(mounts, own, |path| {
+    CgroupMounts::parse(mounts.as_bytes(), own, |path| {
         assert!(path.ends_with("cgroup.controllers"), "{path:?}");
         Ok(controllers.to_owned())
     })
@@ -54,7 +54,7 @@ fn detects_unified_layout_and_missing_cgroups() {
     let v2 = facts.hierarchy_of(Controller::Pids).expect("pids");
     assert_eq!((v2.version, v2.own_path.as_str()), (Version::V2, "/user.slice"));
     let none =
-        CgroupMounts::parse("23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
+        CgroupMounts::parse(b"23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
     assert!(matches!(none, Err(FactsError::NoneMounted)));
 }
 

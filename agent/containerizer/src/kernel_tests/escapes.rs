@@ -1,5 +1,9 @@
 //! Isolation between tasks that run as the same user.
 
+use std::os::unix::fs::PermissionsExt;
+
+use nix::mount::{MsFlags, mount, umount};
+
 use super::executors::executor;
 use super::*;
 
@@ -24,7 +28,7 @@ impl Fixture {
     /// Creates a volume with a file that only user `nobody` can read.
     fn make_volume(&self, role: &str) -> PathBuf {
         // Tasks must be able to traverse the directories that lead to the volume.
-        let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        let open = PermissionsExt::from_mode(0o755);
         fs::set_permissions(self.home.path(), open).expect("mode");
         let volume = self.home.path().join("work/volumes/roles").join(role).join("v");
         fs::create_dir_all(&volume).expect("directory");
@@ -162,6 +166,23 @@ print("listening", flush=True); signal.pause()'"#
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn second_mount_of_procfs_is_hidden() {
+    let mut f = Fixture::new().await;
+    fs::set_permissions(f.home.path(), PermissionsExt::from_mode(0o755)).expect("mode");
+    let chroot_proc = f.home.path().join("chroot proc");
+    fs::create_dir(&chroot_proc).expect("directory");
+    fs::write(chroot_proc.join("file"), "").expect("written");
+    let line = format!("cd '{}' && ls", chroot_proc.display());
+    assert_eq!(f.run_as_nobody("c1", &line, &[]).await, "file\n");
+    mount(Some("proc"), &chroot_proc, Some("proc"), MsFlags::empty(), None::<&str>).expect("mount");
+    let while_mounted = f.run_as_nobody("c2", &line, &[]).await;
+    umount(&chroot_proc).expect("unmount");
+    assert_eq!(while_mounted, "");
+    assert_eq!(f.run_as_nobody("c3", &line, &[]).await, "file\n");
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dev_shm_is_private_and_removed_with_its_task() {
     let mut f = Fixture::new().await;
     let name = format!("mezzo-test-{}", std::process::id());
@@ -180,7 +201,7 @@ async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {
         let options = IsolationOptions { allow_privilege_escalation, ..Default::default() };
         let mut f = Fixture::with(options).await;
-        let mode = std::os::unix::fs::PermissionsExt::from_mode;
+        let mode = PermissionsExt::from_mode;
         fs::set_permissions(f.home.path(), mode(0o755)).expect("mode");
         let program = f.home.path().join("id-as-root");
         fs::copy("/usr/bin/id", &program).expect("copied");

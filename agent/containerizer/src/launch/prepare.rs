@@ -171,7 +171,7 @@ fn add_file_systems(
         (None, confinement) => {
             volumes::link(&sandbox.directory, &persistent, owner).map_err(no_sandbox)?;
             if let Some(confinement) = confinement {
-                visibility::restrict(confinement, config, &spec.resources, &sandbox.path)?;
+                visibility::restrict(confinement, shared, &spec.resources, &sandbox.path)?;
             }
         }
     }

@@ -12,6 +12,7 @@ use mezzo_types::Resources;
 use super::LaunchError;
 use crate::ContainerizerConfig;
 use crate::sandbox::{REMOVING, SANDBOXES};
+use crate::shared::Shared;
 use crate::volumes::Visibility;
 
 /// Returns the files and directories that tasks must not read through the fetcher.
@@ -35,11 +36,11 @@ pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result
     fs::set_permissions(path, Permissions::from_mode(if is_confined { 0o700 } else { 0o755 }))
 }
 
-/// Makes `/sys` read-only for the container. Hides the agent's files, and the sandboxes and volumes of other
-/// containers.
+/// Makes `/sys` read-only for the container. Hides the agent's files, the sandboxes and volumes of other containers,
+/// and the host's additional mounts of procfs.
 pub(super) fn restrict(
     confinement: &mut Confinement,
-    config: &ContainerizerConfig,
+    Shared { config, proc_mounts, .. }: &Shared,
     resources: &Resources,
     sandbox: &Path,
 ) -> Result<(), LaunchError> {
@@ -52,6 +53,8 @@ pub(super) fn restrict(
     confinement
         .hidden
         .extend(own.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
+    let proc_mounts = proc_mounts.mount_points().map_err(LaunchError::at(LaunchStage::Sandbox))?;
+    confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
     confinement.read_only.push(path_bytes("/sys"));
     confinement.volumes.extend(volumes.visible.iter().map(path_bytes));
     confinement.sandboxes = path_bytes(work_dir.join(SANDBOXES));

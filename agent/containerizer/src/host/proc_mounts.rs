@@ -1,0 +1,50 @@
+//! Finds the host's mounts of procfs outside of `/proc`, such as the one in a chroot.
+//!
+//! These mounts show the processes of all containers. Through `PID/cwd` and `PID/environ`, a task could read the
+//! sandboxes and secrets of other tasks of the same user, so the agent hides the mounts from tasks.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use super::mount_table::{MOUNT_TABLE, mounts};
+
+/// The additional mounts of procfs. Reads the mount table again only after it has changed.
+#[derive(Debug)]
+pub(crate) struct ProcMounts {
+    table: File,
+    /// The mount points, or `None` if the table must be read again.
+    cache: Mutex<Option<Vec<PathBuf>>>,
+}
+
+impl ProcMounts {
+    pub(crate) fn open() -> io::Result<ProcMounts> {
+        Ok(ProcMounts { table: File::open(MOUNT_TABLE)?, cache: Mutex::default() })
+    }
+
+    /// Returns the current mount points. Blocks briefly.
+    pub(crate) fn mount_points(&self) -> io::Result<Vec<PathBuf>> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        // The kernel reports `POLLPRI` once after each change of the table.
+        let mut change = [PollFd::new(self.table.as_fd(), PollFlags::POLLPRI)];
+        let is_unchanged = poll(&mut change, PollTimeout::ZERO) == Ok(0);
+        let mount_points = match cache.take() {
+            Some(mount_points) if is_unchanged => mount_points,
+            _ => self.read()?,
+        };
+        Ok(cache.insert(mount_points).clone())
+    }
+
+    fn read(&self) -> io::Result<Vec<PathBuf>> {
+        let (mut file, mut table) = (&self.table, Vec::new());
+        file.rewind()?;
+        file.read_to_end(&mut table)?;
+        let of_procfs = mounts(&table).filter(|mount| mount.kind == "proc");
+        let mount_points = of_procfs.map(|mount| mount.mount_point);
+        Ok(mount_points.filter(|path| !path.starts_with("/proc")).collect())
+    }
+}
