@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use mezzo_telemetry::needs_escaping;
+
 /// Escapes all control characters, including newlines. Use it for names and table cells.
 pub(crate) fn name(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false, rust_escape)
@@ -41,13 +43,6 @@ fn escaped(
         }
     }
     safe.into()
-}
-
-/// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
-/// direction.
-fn needs_escaping(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

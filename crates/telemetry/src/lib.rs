@@ -18,7 +18,7 @@ mod verbosity;
 
 pub use chain::{Chain, chain};
 pub use families::{Families, Labels};
-pub use logging::{LogError, init_logging};
+pub use logging::{LogError, init_logging, needs_escaping};
 pub use metrics::{Counter, Gauge, Metrics};
 pub use readings::Readings;
 pub use service::{Heartbeat, ServiceError, ServiceManager};

@@ -45,28 +45,50 @@ pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
     let filter = choose_filter(level, from_environment.as_deref())?;
     let original = filter.to_string();
     let (filter, handle) = reload::Layer::new(filter);
+    let has_colors = io::stderr().is_terminal();
     let lines = fmt::layer()
-        .with_writer(|| SingleLine(io::stderr()))
-        .with_ansi(io::stderr().is_terminal())
+        .with_writer(move || SingleLine { output: io::stderr(), has_colors })
+        .with_ansi(has_colors)
         .with_filter(filter);
     tracing_subscriber::registry().with(lines).try_init().map_err(LogError::Twice)?;
     Verbosity::install(handle, original);
     Ok(())
 }
 
-/// Escapes line breaks inside an event, so that text from a client cannot forge a log line. Each write is one event.
-struct SingleLine<W>(W);
+/// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
+/// direction.
+pub fn needs_escaping(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes control characters inside an event, so that text from a client cannot forge or disguise a log line. Each
+/// write is one event.
+struct SingleLine<W> {
+    output: W,
+    /// Keeps ESC, which starts the formatter's color codes.
+    has_colors: bool,
+}
 
 impl<W: Write> Write for SingleLine<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
-        let line = text.replace('\n', "\\n").replace('\r', "\\r") + "\n";
-        self.0.write_all(line.as_bytes())?;
+        let mut line = String::with_capacity(event.len());
+        for c in text.chars() {
+            let starts_color = self.has_colors && c == '\x1b';
+            if needs_escaping(c) && !starts_color {
+                line.extend(c.escape_default());
+            } else {
+                line.push(c);
+            }
+        }
+        line.push('\n');
+        self.output.write_all(line.as_bytes())?;
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.output.flush()
     }
 }
 
@@ -96,6 +118,23 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn logged(event: &str, has_colors: bool) -> String {
+        let mut writer = SingleLine { output: Vec::new(), has_colors };
+        writer.write_all(event.as_bytes()).unwrap();
+        String::from_utf8(writer.output).unwrap()
+    }
+
+    #[test]
+    fn escapes_control_characters_in_an_event() {
+        let line = logged("é\r\n\0\u{202e}\x1b[2J\n", false);
+        assert_eq!(line, "é\\r\\n\\u{0}\\u{202e}\\u{1b}[2J\n");
+    }
+
+    #[test]
+    fn keeps_color_codes_for_a_terminal() {
+        assert_eq!(logged("\x1b[32mINFO\0\n", true), "\x1b[32mINFO\\u{0}\n");
+    }
 
     #[test]
     fn flag_overrides_environment() {
