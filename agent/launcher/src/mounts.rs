@@ -8,14 +8,14 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{Mount, MountSource};
 use mezzo_agent_sys::{MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
-use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat, stat};
+use nix::sys::stat::{Mode, SFlag, fstat, fstatat, mkdirat, mknodat, stat};
 use nix::unistd::{Gid, Uid, fchdir, fchownat, setfsgid, setfsuid, setgroups};
 
 use crate::overlay::Overlays;
@@ -175,13 +175,20 @@ pub(crate) fn open_or_create(
             opened => break opened?,
         }
     };
+    let root = (owners.root, owners.root);
+    if !missing.is_empty() {
+        let search = || check_search_permission(&opened, path.is_absolute());
+        match as_user(owners.user, search) {
+            Err(_) if path.is_absolute() => as_user(root, search)?,
+            checked => checked?,
+        }
+    }
     while let Some(next) = missing.pop() {
         let name = next.file_name().ok_or(Errno::ENOENT)?;
         let create = || match is_directory || !missing.is_empty() {
             true => mkdirat(&opened, name, Mode::from_bits_truncate(0o755)),
             false => mknodat(&opened, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0),
         };
-        let root = (owners.root, owners.root);
         if path.is_relative() {
             as_user(owners.user, create)?;
         } else if fstat(&opened)?.st_dev == stat("/")?.st_dev {
@@ -196,6 +203,23 @@ pub(crate) fn open_or_create(
         opened = open(next)?;
     }
     Ok(opened)
+}
+
+/// Checks that this process has search permission on `directory` and each directory above it. The check stops at the
+/// image if `directory` was opened by an absolute path, and otherwise at the sandbox.
+///
+/// The check follows `..` instead of resolving the original path again, because a task could change that path.
+fn check_search_permission(directory: &OwnedFd, is_absolute: bool) -> Result<(), Errno> {
+    let top = stat(if is_absolute { "/" } else { "." })?;
+    // If the walk never reaches `top`, it ends with `ENAMETOOLONG`.
+    let mut ancestor = PathBuf::new();
+    loop {
+        let found = fstatat(directory, &ancestor, AtFlags::AT_EMPTY_PATH)?;
+        if found.st_dev == top.st_dev && (is_absolute || found.st_ino == top.st_ino) {
+            return Ok(());
+        }
+        ancestor.push("..");
+    }
 }
 
 /// Runs `change` with the file system permissions of the given user, so that a mount point on a host volume is created

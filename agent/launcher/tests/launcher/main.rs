@@ -2,6 +2,7 @@
 //!
 //! - `endings`: exits, signals, failed launches, orphans;
 //! - `isolation`: namespaces, ids, descriptors, cgroups, limits;
+//! - `mounts`: mount points of volumes;
 //! - `enter`: commands that join a container;
 //! - `survival`: agent and launcher die;
 //! - `garbage`: malformed, oversized, idle and slow clients;
@@ -16,6 +17,7 @@ mod fixture;
 mod footprint;
 mod garbage;
 mod isolation;
+mod mounts;
 mod survival;
 mod tracing;
 mod upgrade;
