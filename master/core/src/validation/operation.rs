@@ -33,8 +33,9 @@ pub(crate) enum Caller<'a> {
 pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
     allocation(operation, context)?;
     match operation {
-        ResourceOperation::Reserve { resources, .. } => {
-            resources.iter().try_for_each(|resource| reserve(resource, context))
+        ResourceOperation::Reserve { source, resources } => {
+            resources.iter().try_for_each(|resource| reserve(resource, context))?;
+            added_reservations(source, resources, context)
         }
         ResourceOperation::Create { volumes } => create(volumes, context),
         ResourceOperation::Destroy { volumes } => destroy(volumes, context),
@@ -92,6 +93,23 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
     }
     let named = resource.reservations.last().and_then(|top| top.principal.as_deref());
     principal(resource, "reservations[].principal", named, context)
+}
+
+/// Checks the principal of every reservation that is in `resources` but not in `source`. A RESERVE with an explicit
+/// source can add several levels at once.
+fn added_reservations(
+    source: &Resources,
+    resources: &Resources,
+    context: &Context<'_>,
+) -> Result<(), String> {
+    let existing: BTreeSet<_> =
+        source.iter().flat_map(|resource| resource.reservations.iter()).collect();
+    for resource in resources.iter() {
+        for added in resource.reservations.iter().filter(|level| !existing.contains(level)) {
+            principal(resource, "reservations[].principal", added.principal.as_deref(), context)?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks that `named`, the principal in a reservation or volume, is the caller's own principal. A caller without a
@@ -159,4 +177,44 @@ fn destroy(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_types::{Labels, Reservation, ReservationKind};
+
+    use super::*;
+
+    /// Returns one CPU with a dynamic reservation for each pair of role and principal.
+    fn cpu(levels: &[(&str, &str)]) -> Resources {
+        let level = |&(role, principal): &(&str, &str)| Reservation {
+            role: role.into(),
+            kind: ReservationKind::Dynamic,
+            principal: Some(principal.into()),
+            labels: Labels::default(),
+        };
+        let stack: Vec<_> = levels.iter().map(level).collect();
+        let unreserved = Resources::parse("cpus:1", "*").expect("valid resources");
+        unreserved.map(|resource| resource.reservations = stack.clone().into())
+    }
+
+    #[test]
+    fn every_added_reservation_must_name_the_caller() {
+        let empty = Resources::default();
+        let context = Context {
+            caller: Caller::Operator,
+            principal: Some("ann"),
+            total: &empty,
+            used: &empty,
+        };
+        let refine = |source: &[(&str, &str)], parent_principal: &str| {
+            let resources = cpu(&[("eng", parent_principal), ("eng/web", "ann")]);
+            check(&ResourceOperation::Reserve { source: cpu(source), resources }, &context)
+        };
+        assert_eq!(refine(&[], "ann"), Ok(()));
+        assert_eq!(refine(&[("eng", "ops")], "ops"), Ok(()));
+        let added = refine(&[], "ops").expect_err("ann may not reserve as ops");
+        assert!(added.contains("principal 'ops' but the caller's principal is 'ann'"), "{added}");
+        refine(&[("eng", "ann")], "ops").expect_err("ann may not assign her reservation to ops");
+    }
 }
