@@ -27,10 +27,10 @@ pub(crate) fn put_principal(
     Ok(())
 }
 
-/// Checks whether the operator `principal` may kill the tasks of `framework`, which is `None` if the framework is
+/// Checks whether the operator `principal` may tear down `framework` or kill its tasks. `framework` is `None` if it is
 /// unknown. An operator that may neither tear down nor view the framework gets the same denial as for an unknown
-/// framework.
-pub(crate) fn may_kill_tasks(
+/// framework, which does not name the owner.
+pub(crate) fn may_tear_down(
     acls: &Acls,
     principal: Option<&str>,
     framework: Option<&Framework>,

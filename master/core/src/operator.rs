@@ -25,7 +25,7 @@ pub(crate) use self::masters::Masters;
 pub use self::masters::{FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, TooNew, check_known};
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;
-use crate::authorization::may_kill_tasks;
+use crate::authorization::may_tear_down;
 use crate::effect::{Answer, Refusal};
 use crate::input::RequestId;
 use crate::master::Master;
@@ -87,7 +87,7 @@ impl Master {
         };
         let known = self.frameworks.get(owner);
         // Authorize before looking up the task, so that a denial does not reveal whether the task exists.
-        may_kill_tasks(&self.acls, principal, known)?;
+        may_tear_down(&self.acls, principal, known)?;
         let Some(found) = known.and_then(|known| known.tasks().get(task)) else {
             return Err(Refusal::NotFound(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
@@ -112,7 +112,7 @@ impl Master {
             ));
             return self.output.reply(request, Err(refusal));
         };
-        if let Err(denied) = known.may_be_ended(&self.acls, principal) {
+        if let Err(denied) = may_tear_down(&self.acls, principal, Some(known)) {
             return self.output.reply(request, Err(denied.into()));
         }
         if let Some(stream) = known.stream() {

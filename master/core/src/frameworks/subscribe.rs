@@ -109,6 +109,20 @@ impl Master {
         let constraints = validation::offer_constraints("subscribe", constraints, &roles_of(info))?;
         may_subscribe(&self.acls, info.principal.as_deref(), &roles_of(info))
             .map_err(|denied| denied.to_string())?;
+        // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check ownership before
+        // the budget, because a known framework counts against its owner's budget.
+        if let Some(old) = known {
+            if let (Some(owner), Some(caller)) = (old.principal(), principal)
+                && owner != caller
+            {
+                return Err(format!(
+                    "framework '{}' belongs to another principal, and the caller is authenticated as '{caller}': \
+                     subscribe as the framework's principal, or without an id",
+                    old.id()
+                ));
+            }
+            validation::framework_update(old.info(), info, principal.is_some())?;
+        }
         let bytes = FrameworkBytes::new(info, &constraints);
         self.frameworks.check_budget(known, principal, bytes)?;
         let Some(id) = &info.id else { return Ok(constraints) };
@@ -124,17 +138,6 @@ impl Master {
                  within its failover timeout, and its id cannot be used again; subscribe without \
                  an id"
             ));
-        }
-        if let Some(old) = self.frameworks.get(&id) {
-            if let (Some(owner), Some(caller)) = (old.principal(), principal)
-                && owner != caller
-            {
-                return Err(format!(
-                    "framework '{id}' belongs to principal '{owner}' and the caller is authenticated as '{caller}': \
-                     subscribe as '{owner}', or without an id"
-                ));
-            }
-            validation::framework_update(old.info(), info, principal.is_some())?;
         }
         Ok(constraints)
     }

@@ -264,6 +264,22 @@ fn kill_with_framework_id_does_not_reveal_hidden_task() {
 }
 
 #[test]
+fn denied_teardown_names_owner_only_to_viewer() {
+    let mut cluster = cluster();
+    let (_, id) = framework(&mut cluster, "ann");
+    let acls = r#"{"permissive": false,
+        "view_frameworks": [{"principals": {"values": ["viewer"]}, "users": {"type": "ANY"}}]}"#;
+    cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
+    for (principal, names_owner) in [("viewer", true), ("bob", false)] {
+        let (request, principal) = (RequestId(0), Some(principal.to_owned()));
+        cluster.input(Input::Teardown { request, principal, framework: (&id).into() });
+        let refusal = cluster.replies.remove(&request).expect("answered").expect_err("denied");
+        assert_eq!(refusal.http_code(), 403);
+        assert_eq!(refusal.to_string().contains("'ann'"), names_owner, "{refusal}");
+    }
+}
+
+#[test]
 fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
     let operation = |kind: v1::offer::operation::Type, role: &str, by: &str| {
         let reservation = v1::resource::ReservationInfo {

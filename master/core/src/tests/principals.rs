@@ -39,9 +39,20 @@ fn framework_keeps_its_principal_across_failover() {
     for _ in 0..2 {
         let refused = subscribe(&mut cluster, Some("bob"), known(&id))
             .expect_err("the framework belongs to ann");
-        assert!(refused.contains("belongs to principal 'ann'"), "{refused}");
+        assert!(refused.contains("belongs to another principal"), "{refused}");
         assert_eq!(subscribe(&mut cluster, Some("ann"), known(&id)), Ok(id.clone()));
         cluster = cluster.fail_over();
+    }
+}
+
+#[test]
+fn refused_subscription_does_not_name_owner() {
+    let mut cluster = Cluster::new();
+    let id = subscribe(&mut cluster, Some("ann"), framework_info(true)).expect("new");
+    for caller in [Some("bob"), None] {
+        let refused =
+            subscribe(&mut cluster, caller, known(&id)).expect_err("the framework belongs to ann");
+        assert!(!refused.contains("'ann'"), "{refused}");
     }
 }
 

@@ -163,9 +163,9 @@ pub(crate) fn framework_update(
     }
     let gets_one = is_authenticated && old.principal.is_none();
     if old.principal != new.principal && !gets_one {
+        // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view the framework.
         return Err(format!(
-            "framework_info.principal changed from '{}' to '{}': it may not change",
-            old.principal.as_deref().unwrap_or(""),
+            "framework_info.principal changed to '{}': it may not change",
             new.principal.as_deref().unwrap_or("")
         ));
     }
