@@ -445,6 +445,9 @@ impl<L: Log> Leader<L> {
                 }
                 Effect::View(change) => self.view.apply(*change),
                 Effect::Audit(decision) => audit::note(*decision),
+                Effect::LogUnreachable { agent, hostname } => {
+                    tracing::warn!(%agent, ?hostname, "marking an agent unreachable");
+                }
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests::{Cluster, Daemon, Options};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};
@@ -62,6 +62,10 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("unreachable"), "{listed}");
+    let logged = |cluster: &Cluster| {
+        (cluster.logged(Daemon::Master, "marking an agent unreachable") > 0).then_some(())
+    };
+    cluster.wait("the master to log the agent", logged).expect("the wait should succeed");
 
     cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
     let status = aware.until_state("aware", TaskState::TaskRunning).await;

@@ -34,6 +34,8 @@ pub enum Effect {
     View(Box<ViewChange>),
     /// Write a record to the audit log.
     Audit(Box<Decision>),
+    /// Log that an agent is being marked unreachable.
+    LogUnreachable { agent: AgentId, hostname: String },
     /// Stop leading and exit with this error message. Used after a failover if so many agents have not reregistered
     /// that marking them all unreachable would be unsafe.
     Halt(String),

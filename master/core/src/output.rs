@@ -6,7 +6,7 @@ use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_proto::storage::v1::Command;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::scheduler::Event;
-use mezzo_types::Position;
+use mezzo_types::{AgentId, Position};
 
 use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
@@ -82,6 +82,11 @@ impl Output {
     /// Adds a line to the audit log.
     pub(crate) fn audit(&mut self, decision: Decision) {
         self.effects.push_back(Effect::Audit(Box::new(decision)));
+    }
+
+    /// Queues the log line for an agent that is being marked unreachable.
+    pub(crate) fn log_unreachable(&mut self, agent: AgentId, hostname: String) {
+        self.effects.push_back(Effect::LogUnreachable { agent, hostname });
     }
 
     /// Queues the effect that stops the master with this reason.

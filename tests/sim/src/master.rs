@@ -199,7 +199,7 @@ impl World {
                     let master = process.number;
                     self.monitor.see(&Fact::View { master, change: &change });
                 }
-                Effect::Audit(_) => {}
+                Effect::Audit(_) | Effect::LogUnreachable { .. } => {}
                 // A master halts if it would otherwise remove a larger share of its agents than the configured limit
                 // allows. The simulation sets that limit to 100%, so a halt is a bug.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),

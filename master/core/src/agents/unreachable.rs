@@ -107,6 +107,7 @@ impl Master {
         }
         self.forget_ending(id);
         let Some(agent) = self.agents.mark_unreachable(now, id) else { return };
+        self.output.log_unreachable(id.clone(), agent.info().hostname.clone());
         if let Some(due) = agent.reregister_due_ns.take() {
             self.timers.cancel(due, Timer::Reregister(id.clone()));
         }

@@ -227,6 +227,7 @@ impl Cluster {
                     _ => {}
                 },
                 Effect::Audit(decision) => self.decisions.push(*decision),
+                Effect::LogUnreachable { .. } => {}
                 Effect::Halt(reason) => self.halted = Some(reason),
             }
         }
