@@ -195,6 +195,11 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
         .expect("the master should refuse to start");
     assert!(strangers.contains("does not name this master"), "{strangers}");
     assert!(strangers.contains("elsewhere.example"), "{strangers}");
+    let six = format!("{cluster},127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
+    let too_many = masters
+        .startup_error(0, &[], &["--initial-cluster", &six])
+        .expect("the master should refuse to start");
+    assert!(too_many.contains("lists 6 masters: a cluster can have at most 5"), "{too_many}");
     // `--initial-cluster` cannot grow an existing single-master cluster.
     masters.start(0, &[]).expect("the master should start alone");
     masters.end(0, Signal::SIGTERM).expect("the master should exit");

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use mezzo_access::Identity;
+use mezzo_master_core::MASTERS_MAX;
 use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_replicated_log::{Log, StartError};
 use mezzo_store::Store;
@@ -21,6 +22,8 @@ pub(crate) enum NodeIdentityError {
          --hostname and --port to match an entry"
     )]
     NotNamed { cluster: String, own: String },
+    #[error("--initial-cluster lists {0} masters: a cluster can have at most {MASTERS_MAX}")]
+    TooManyMasters(usize),
     #[error("could not join the cluster")]
     Join(#[source] JoinError),
 }
@@ -77,6 +80,10 @@ impl NodeIdentity {
             return Ok(node);
         }
         let founders = founders(&flags.initial_cluster);
+        // Check only the first start, so that the members of an existing larger cluster can still restart.
+        if stored.is_none() && founders.len() > MASTERS_MAX {
+            return Err(NodeIdentityError::TooManyMasters(founders.len()));
+        }
         let own = founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);
         node.node_id = match (stored, own) {
             (Some(node_id), _) | (None, Some(node_id)) => node_id,
