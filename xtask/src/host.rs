@@ -99,6 +99,11 @@ const TO_TEST: &[Package] = &[
         present: || on_path("mkfs.ext4"),
     },
     Package {
+        package: "util-linux-extra",
+        reason: "shows which files are in the page cache",
+        present: || on_path("fincore"),
+    },
+    Package {
         package: "btrfs-progs",
         reason: "makes the disk whose quota a test uses up",
         present: || on_path("mkfs.btrfs"),

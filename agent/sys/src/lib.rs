@@ -23,6 +23,7 @@
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: making a dying process close its sockets before its memory is freed;
+//! - [`start_writeback`], [`finish_writeback`]: writing a file's dirty pages to disk;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
 //!
 //! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
@@ -52,6 +53,7 @@ mod resource_limits;
 mod signals;
 mod system_calls;
 mod user_namespace;
+mod writeback;
 mod xattr;
 
 pub use bpf::{
@@ -83,4 +85,5 @@ pub use resource_limits::{hard_resource_limit, set_resource_limit};
 pub use signals::{default_signals, ignore_signal};
 pub use system_calls::{filter_system_calls, filters_system_calls};
 pub use user_namespace::create_user_namespace;
+pub use writeback::{finish_writeback, start_writeback};
 pub use xattr::{get_xattr, set_xattr};

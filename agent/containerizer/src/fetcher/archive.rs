@@ -12,6 +12,7 @@ use super::Context;
 use super::decoder::{self, DecoderLimits};
 use super::error::FetchFault;
 use super::input::Input;
+use super::page_cache::Evictor;
 use super::sparse::SparseWriter;
 use super::tar_reader::{EntryKind, TarReader};
 use super::tree::{Tree, confined};
@@ -60,32 +61,45 @@ pub(super) fn unpack(
     mut file: File,
     name: &Path,
     tree: &Tree,
+    evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
     file.rewind().map_err(|error| FetchFault::BadArchive(error.to_string()))?;
     let input = Input::new(file, context.cancel);
     let unpacked = match kind {
-        Kind::Zip => unpack_zip(&input, tree, context),
+        Kind::Zip => unpack_zip(&input, tree, evictor, context),
         Kind::Gzip => {
             let content = LimitedDecoder::new(MultiGzDecoder::new(input), context);
-            unpack_gzip(content, name, tree)
+            unpack_gzip(content, name, tree, evictor)
         }
-        Kind::Tar => decoder::open(input, context)
-            .and_then(|content| unpack_tar(LimitedDecoder::new(content, context), tree, context)),
+        Kind::Tar => decoder::open(input, context).and_then(|content| {
+            unpack_tar(LimitedDecoder::new(content, context), tree, evictor, context)
+        }),
     };
     // Check for cancellation first, because the decoders report a cancelled read as a damaged archive.
     context.check_cancelled().and(unpacked)
 }
 
 /// Decompresses `x.gz` to `x` in the same directory.
-fn unpack_gzip(mut content: impl Read, name: &Path, tree: &Tree) -> Result<(), FetchFault> {
+fn unpack_gzip(
+    mut content: impl Read,
+    name: &Path,
+    tree: &Tree,
+    evictor: &mut Evictor<'_>,
+) -> Result<(), FetchFault> {
     let path = name.with_extension("");
     let file = tree.create_file(&path)?;
     copy(&mut content, &file, &path)?;
-    tree.finish_file(&file, &path, 0o644, None)
+    tree.finish_file(&file, &path, 0o644, None)?;
+    evictor.add(file, &path)
 }
 
-fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
+fn unpack_tar(
+    content: impl Read,
+    tree: &Tree,
+    evictor: &mut Evictor<'_>,
+    context: &Context<'_>,
+) -> Result<(), FetchFault> {
     let mut tape = TarReader::new(content);
     let mut entries = 0;
     while let Some(entry) = tape.next()? {
@@ -109,6 +123,7 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
                 let modified =
                     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.modified));
                 tree.finish_file(&file, &path, entry.mode, modified.filter(is_storable))?;
+                evictor.add(file, &path)?;
             }
         }
     }
@@ -118,7 +133,12 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
     Ok(())
 }
 
-fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
+fn unpack_zip(
+    input: &Input,
+    tree: &Tree,
+    evictor: &mut Evictor<'_>,
+    context: &Context<'_>,
+) -> Result<(), FetchFault> {
     let bad = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
     // The buffer is small because every seek discards it.
     let open = |input, memory: DecoderLimits| {
@@ -166,6 +186,7 @@ fn unpack_zip(input: &Input, tree: &Tree, context: &Context<'_>) -> Result<(), F
             let file = tree.create_file(&path)?;
             copy(&mut content, &file, &path)?;
             tree.finish_file(&file, &path, mode.unwrap_or(0o644), None)?;
+            evictor.add(file, &path)?;
         }
         unpacked = content.passed;
     }

@@ -57,6 +57,7 @@ mod tests {
     use crate::fetcher::archive::{self, Kind};
     use crate::fetcher::decoder::{self, LargeArchives};
     use crate::fetcher::error::FetchFault;
+    use crate::fetcher::page_cache::Evictor;
     use crate::fetcher::tree::Tree;
     use crate::fetcher::{Context, Limits};
 
@@ -83,7 +84,8 @@ mod tests {
         let tree = Tree::open(sandbox.path(), None).unwrap();
         let mut file = file_with(&b"PK\x01\x02".repeat(1000));
         let name = Path::new("a.zip");
-        let result = archive::unpack(Kind::Zip, file.try_clone().unwrap(), name, &tree, &context);
+        let (input, mut evictor) = (file.try_clone().unwrap(), Evictor::new(&cancel));
+        let result = archive::unpack(Kind::Zip, input, name, &tree, &mut evictor, &context);
         assert!(matches!(result, Err(FetchFault::Cancelled)), "{result:?}");
         assert_eq!(file.stream_position().unwrap(), 0, "the file was searched");
     }

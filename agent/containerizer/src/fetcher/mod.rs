@@ -9,6 +9,7 @@
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
 //! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
+//! | `page_cache` | evicts the written files from the page cache |
 //!
 //! A URI is an absolute path, `file://`, `http://` or `https://`. If the URI ends in `#sha256=HEX` or `#sha512=HEX`,
 //! the content is verified against that checksum. This fragment is never sent to the server.
@@ -28,6 +29,7 @@ mod error;
 mod input;
 mod local;
 mod pace;
+mod page_cache;
 mod source;
 mod sparse;
 mod tar_reader;
@@ -54,6 +56,7 @@ use crate::sandbox::FileOwner;
 use archive::Kind;
 use decoder::LargeArchives;
 use download::Destination;
+use page_cache::Evictor;
 use source::Source;
 use tree::Tree;
 
@@ -166,9 +169,11 @@ impl Fetcher {
             large_archives: &self.large_archives,
         };
         let owner = user.map(|user| FileOwner { uid: user.uid, gid: user.gid });
+        let mut evictor = Evictor::new(cancel);
         let fetch = |uri: &Uri| {
-            let fetched = Tree::open(sandbox, owner)
-                .and_then(|tree| fetch_one(uri, &tree, user, self.cache.as_ref(), &context));
+            let fetched = Tree::open(sandbox, owner).and_then(|tree| {
+                fetch_one(uri, &tree, user, self.cache.as_ref(), &mut evictor, &context)
+            });
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })
         };
         let fetched: Result<Vec<PathBuf>, FetchError> = uris.iter().map(fetch).collect();
@@ -186,6 +191,7 @@ fn fetch_one(
     tree: &Tree,
     user: Option<FileAccess<'_>>,
     cache: Option<&Images>,
+    evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<PathBuf, FetchFault> {
     let source = Source::parse(&uri.value)?;
@@ -212,7 +218,11 @@ fn fetch_one(
         && uri.extract()
         && let Some(kind) = Kind::of(&name)
     {
-        archive::unpack(kind, file, &name, tree, context)?;
+        let input = file.try_clone().map_err(FetchFault::ReadSource)?;
+        archive::unpack(kind, input, &name, tree, evictor, context)?;
     }
+    // Evict an archive only after unpacking it, because reading would cache it again.
+    evictor.add(file, &name)?;
+    evictor.flush()?;
     Ok(name)
 }

@@ -1,4 +1,5 @@
 mod archives;
+mod eviction;
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};

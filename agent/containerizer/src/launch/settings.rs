@@ -133,7 +133,9 @@ fn set_capabilities(
 
 /// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the value must not exceed
 /// the agent's own hard limit: a higher value could give the task real-time priority or more kernel memory.
-/// `RLIMIT_MEMLOCK` is exempt, because locked memory counts towards the container's memory limit.
+///
+/// `RLIMIT_MEMLOCK` is exempt, because databases and RDMA programs commonly raise it. A cap would protect little: the
+/// limit applies per process, and a task can also pin pages in pipes.
 fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, ContainerError> {
     let Rlimit { kind, soft, hard } = limit;
     let invalid =
