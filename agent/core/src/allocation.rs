@@ -5,15 +5,15 @@ use mezzo_proto::v1;
 use mezzo_types::FrameworkId;
 use prost::encoding;
 
-/// Sets the allocation role of the resources that have no allocation yet.
+/// Sets the allocation role of the resources that have no role yet.
 pub fn allocate(resources: &mut [v1::Resource], role: &str) {
     // Masters of earlier Mezzo releases send no allocation role with a launch. Leave the resources unchanged then.
     if role.is_empty() {
         return;
     }
-    for resource in resources.iter_mut().filter(|of| of.allocation_info.is_none()) {
-        resource.allocation_info =
-            Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) });
+    for resource in resources {
+        let allocation = resource.allocation_info.get_or_insert_default();
+        allocation.role.get_or_insert_with(|| role.to_owned());
     }
 }
 
@@ -44,6 +44,18 @@ mod tests {
     use prost::Message;
 
     use super::*;
+
+    #[test]
+    fn fills_in_only_a_missing_role() {
+        let of = |role: Option<&str>| v1::resource::AllocationInfo { role: role.map(Into::into) };
+        for (allocation_info, expected) in
+            [(None, "web"), (Some(of(None)), "web"), (Some(of(Some("batch"))), "batch")]
+        {
+            let mut resources = [v1::Resource { allocation_info, ..v1::Resource::default() }];
+            allocate(&mut resources, "web");
+            assert_eq!(role_of(&resources), expected);
+        }
+    }
 
     #[test]
     fn adds_missing_framework_id_to_executor() {
