@@ -183,6 +183,18 @@ async fn second_mount_of_procfs_is_hidden() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sockets_of_systemd_are_hidden() {
+    let mut f = Fixture::new().await;
+    for (id, directory) in [("c1", "/run/dbus"), ("c2", "/run/user")] {
+        fs::create_dir_all(directory).expect("directory");
+        let _file = tempfile::NamedTempFile::new_in(directory).expect("a file");
+        let line = format!("ls -A {directory} && echo listed");
+        assert_eq!(f.run_as_nobody(id, &line, &[]).await, "listed\n");
+    }
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dev_shm_is_private_and_removed_with_its_task() {
     let mut f = Fixture::new().await;
     let name = format!("mezzo-test-{}", std::process::id());

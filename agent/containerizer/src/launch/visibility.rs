@@ -15,6 +15,10 @@ use crate::sandbox::{REMOVING, SANDBOXES};
 use crate::shared::Shared;
 use crate::volumes::Visibility;
 
+/// Directories with the sockets of the D-Bus system bus and of each user's systemd instance. Over the bus, any user can
+/// read all command lines and start their own instance. That instance runs programs outside of the container.
+const SYSTEMD_SOCKETS: [&str; 2] = ["/run/dbus", "/run/user"];
+
 /// Returns the files and directories that tasks must not read through the fetcher.
 pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
     // Include the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
@@ -37,7 +41,7 @@ pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result
 }
 
 /// Makes `/sys` read-only for the container. Hides the agent's files, the sandboxes and volumes of other containers,
-/// and the host's additional mounts of procfs.
+/// the host's additional mounts of procfs, and [`SYSTEMD_SOCKETS`].
 pub(super) fn restrict(
     confinement: &mut Confinement,
     Shared { config, proc_mounts, .. }: &Shared,
@@ -55,6 +59,9 @@ pub(super) fn restrict(
         .extend(own.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
     let proc_mounts = proc_mounts.mount_points().map_err(LaunchError::at(LaunchStage::Sandbox))?;
     confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
+    // Hiding a directory that contains the work directory would hide the container's own sandbox too.
+    let sockets = SYSTEMD_SOCKETS.into_iter().filter(|path| !work_dir.starts_with(path));
+    confinement.hidden.extend(sockets.map(path_bytes));
     confinement.read_only.push(path_bytes("/sys"));
     confinement.volumes.extend(volumes.visible.iter().map(path_bytes));
     confinement.sandboxes = path_bytes(work_dir.join(SANDBOXES));
