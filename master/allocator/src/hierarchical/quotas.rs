@@ -398,16 +398,14 @@ impl Quotas {
     pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
         let book = self.books.get(&role);
         let mut taken = Amounts::default();
-        let mut chopped = QuotaAllowance::default();
-        for resource in resources.iter() {
+        // Copy the reserved resources in one step. Inserting them one by one would compare their labels many times.
+        let exempt = resources.filter(|resource| !is_open(resource));
+        let mut chopped = QuotaAllowance { resources: exempt, ..QuotaAllowance::default() };
+        for resource in resources.iter().filter(|resource| is_open(resource)) {
             let Value::Scalar(amount) = resource.value else {
                 chopped.resources.insert(resource.clone());
                 continue;
             };
-            if !is_open(resource) {
-                chopped.resources.insert(resource.clone());
-                continue;
-            }
             let name = &resource.name;
             let already = taken.get(name);
             let amount = amount.thousandths();
