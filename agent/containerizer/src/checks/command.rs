@@ -20,6 +20,11 @@ use super::report_socket::{Permits, ReportSocket};
 use super::{Checks, Target, context, process, timed_out};
 use crate::{CommandLine, chain, value_of};
 
+/// Maximum number of packets that are read from a check's socket. `mezzo-check` sends at most two, but a task can
+/// replace that program and keep the socket full. The reading would then never yield its thread of the runtime, not
+/// even to the check's timeout.
+const REPORTS_MAX: usize = 8;
+
 /// Failure to start the check's command.
 enum StartError {
     /// The check's definition is invalid, so the check fails.
@@ -132,7 +137,8 @@ fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
 async fn outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
     #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
     let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
-    loop {
+    let mut reports = 0;
+    while reports < REPORTS_MAX {
         let mut packet = [0; CheckReport::SIZE];
         let mut ready = socket.readable().await?;
         let received = ready.try_io(|socket| socket.get_ref().receive(&mut packet));
@@ -145,19 +151,19 @@ async fn outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
             Ok(Ok(length)) => length,
         };
         if length == 0 {
-            break;
+            return Ok(CheckOutcome::Failed(
+                "the check command was killed before its exit status was reported".to_owned(),
+            ));
         }
         match packet.get(..length).and_then(CheckReport::parse) {
-            Some(CheckReport::Started) | None => {}
+            Some(CheckReport::Started) | None => reports += 1,
             Some(CheckReport::Failed(failure)) => {
                 return Ok(CheckOutcome::Failed(failure.to_string()));
             }
             Some(CheckReport::Ended(status)) => return Ok(ended(status)),
         }
     }
-    Ok(CheckOutcome::Failed(
-        "the check command was killed before its exit status was reported".to_owned(),
-    ))
+    Ok(CheckOutcome::Failed(format!("mezzo-check sent {REPORTS_MAX} reports, but no exit status")))
 }
 
 fn ended(status: i32) -> CheckOutcome {
@@ -172,7 +178,25 @@ fn ended(status: i32) -> CheckOutcome {
 
 #[cfg(test)]
 mod tests {
+    use mezzo_agent_sys::send_packet;
+    use tokio::sync::Semaphore;
+
     use super::*;
+
+    /// The attack: a program that replaces `mezzo-check` sends packets faster than the agent reads them.
+    #[tokio::test]
+    async fn flood_of_reports_fails_the_probe() {
+        let semaphore = Arc::new(Semaphore::new(2));
+        let permits = [(); 2].map(|()| Arc::clone(&semaphore).try_acquire_owned().unwrap());
+        let (socket, peer) = check_socket().unwrap();
+        for _ in 0..=REPORTS_MAX {
+            send_packet(peer.as_fd(), b"x", &[], true).unwrap();
+        }
+        drop(peer);
+
+        let result = outcome(ReportSocket::new(socket, permits)).await.unwrap();
+        assert!(matches!(result, CheckOutcome::Failed(why) if why.ends_with("but no exit status")));
+    }
 
     #[test]
     fn maps_wait_status_to_outcome() {
