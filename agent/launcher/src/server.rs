@@ -50,6 +50,10 @@ pub(crate) use upgrade::roll_back;
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
 
+/// Maximum number of children reaped per loop iteration. A task that replaces `mezzo-check` can create children of the
+/// launcher (`CLONE_PARENT`) faster than the launcher reaps them, and must not keep it from serving requests.
+const REAPS_PER_TURN: usize = 16;
+
 /// Maximum number of containers in one packet of a `List` reply. Their records always fit into a packet, because a
 /// container id has at most 255 bytes.
 const LISTING_PART: usize = 64;
@@ -236,9 +240,10 @@ impl Server {
         self.reap()
     }
 
-    /// Reaps all exited children.
+    /// Reaps exited children. Leaves those beyond [`REAPS_PER_TURN`] to the next loop iteration.
     fn reap(&mut self) -> io::Result<()> {
-        while let Some((pid, status)) = reap()? {
+        for _ in 0..REAPS_PER_TURN {
+            let Some((pid, status)) = reap()? else { return Ok(()) };
             // If the container's status pipe is still open, read it first: it may hold the outcome of the launch.
             if let Some(token) = self.table.id_of(pid).and_then(|id| self.launching.remove(&id)) {
                 self.read_status(token);
@@ -257,7 +262,8 @@ impl Server {
                 mezzo_fault_points::hit!("launcher.exit.told");
             }
         }
-        Ok(())
+        // Signals coalesce, so the remaining children cause no further SIGCHLD. Send one to wake the loop again.
+        Ok(kill(Pid::this(), Signal::SIGCHLD)?)
     }
 
     fn ready(&mut self, token: u64, events: EpollFlags) -> io::Result<()> {

@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use mezzo_agent_launcher::{ClientError, ContainerState, LauncherClient, RefusalCode};
+use mezzo_agent_launcher::{ClientError, ContainerState, Event, LauncherClient, RefusalCode};
 use mezzo_agent_sys::{receive_packet, sealed_memfd, send_packet};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{
     AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr, connect, sendmsg, socket,
 };
+use nix::unistd::Pid;
 
-use crate::fixture::{Fixture, WAIT_TIMEOUT, descriptors, kilobytes};
+use crate::fixture::{Fixture, WAIT_TIMEOUT, descriptors, kilobytes, wait_gone};
 
 /// The protobuf encodings of the requests `List` and `Hello`, which have no arguments.
 const LIST: [u8; 2] = [0x1a, 0];
@@ -355,4 +357,36 @@ fn refuses_launch_with_unknown_feature() {
     assert!(refused.contains("this launcher does not support feature 63"), "{refused}");
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
+}
+
+/// The attack: a program that replaces `mezzo-check` keeps creating children of the launcher that exit at once. Killed
+/// containers stand in for these children.
+#[test]
+fn request_is_answered_while_exited_children_wait() {
+    let fixture = Fixture::new();
+    let start = |number: u32| {
+        let id = format!("c{number}");
+        fixture.shell(&id, "exec sleep 1000").launch();
+        fixture.expect_started(&id)
+    };
+    let children = Vec::from_iter((0..40).map(start));
+    let launcher = fixture.launcher_pid();
+    let peer = raw_connection(&fixture.launcher.socket);
+    let hello = asks(&peer, &HELLO);
+    await_rest(launcher);
+
+    kill(Pid::from_raw(launcher), Signal::SIGSTOP).expect("stop");
+    for &child in &children {
+        kill(Pid::from_raw(child), Signal::SIGKILL).expect("kill");
+        wait_gone(child);
+    }
+    send_packet(peer.as_fd(), &packet(&HELLO), &[], true).expect("sent");
+    kill(Pid::from_raw(launcher), Signal::SIGCONT).expect("continue");
+
+    // Every connection gets one event for each exit. The reply must overtake the last of these events.
+    assert!(children.iter().any(|_| answer(&peer).as_ref() == Some(&hello)));
+    for _ in &children {
+        let event = fixture.next_event();
+        assert!(matches!(event, Event::Exited { .. }), "{event:?}");
+    }
 }
