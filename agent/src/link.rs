@@ -31,9 +31,9 @@ use crate::link::local_masters::{LocalMasters, is_own};
 /// Maximum number of queued messages to the master; overflow closes the link. The room above [`OUTGOING_PAUSE`] is for
 /// the replies to messages that the agent has already read.
 const OUTGOING_MAX: usize = 262_144;
-/// Number of queued messages to the master at which the agent stops reading from the master. Otherwise a framework
-/// could overflow the queue with launches that the agent rejects. The value exceeds the number of updates that tasks
-/// and operations send at once after a reconnect.
+/// Number of queued messages to the master at which the agent stops reading from the master. Each rejected launch
+/// queues a status update, so without this pause a framework could overflow the queue. The value exceeds the number of
+/// updates that tasks and operations send at once after a reconnect.
 const OUTGOING_PAUSE: usize = 65_536;
 /// Interval at which an agent that has stopped reading checks the queue again.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(10);

@@ -86,9 +86,8 @@ impl<'a> NewRoot<'a> {
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 
-    /// Changes to the command's working directory. Call it after all mounts. [`check_working_directory`] checks the
-    /// permissions of each directory from the working directory upwards. If a volume were mounted after this call, that
-    /// check would miss the volume's top directory.
+    /// Changes to the command's working directory. Call it after all mounts. A later mount could cover the working
+    /// directory, and [`check_working_directory`] would then check the covered directories instead of the volume's.
     pub fn enter_working_directory(&self, owners: Owners) -> Result<(), Errno> {
         fchdir(open_or_create(path(&self.spec.working_directory), true, owners)?)
     }

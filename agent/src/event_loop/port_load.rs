@@ -53,7 +53,7 @@ mod tests {
         let mut load = PortLoad::new(&listener, ConnectionLimiter::new(1, false)).expect("a copy");
         assert!(!load.check_overload());
         let overloaded = (0..attempts).any(|_| {
-            // A closed connection stays in the queue. The attempt times out if the queue is full.
+            // A connection stays in the accept queue even if it is closed. Once the queue is full, connecting times out.
             drop(TcpStream::connect_timeout(&address, Duration::from_millis(100)));
             load.check_overload()
         });

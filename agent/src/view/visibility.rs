@@ -55,8 +55,8 @@ impl View {
         let user = self.read().user_of(framework, executor, container);
         let checked = match &user {
             Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
-            // The executor's user is unknown, so require access to the sandboxes of all users. Any framework can cause
-            // this case by pushing the executor out of the history.
+            // The executor's user is unknown, so require access to the sandboxes of all users. The agent remembers only
+            // recent executors, so any framework can cause this case by starting many executors.
             None => caller.check_all(Action::AccessSandboxes),
         };
         checked.inspect_err(|denied| {

@@ -44,7 +44,7 @@ fn start(program: &Path) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Returns the measurements indexed by cluster, figure and round.
+/// Returns the measurements as `result[cluster][metric][round]`.
 async fn take_turns(clusters: &[Cluster; 2], sizes: &Sizes) -> Result<[Vec<Vec<Measurement>>; 2]> {
     let mut drivers = [
         Driver::connect(clusters[0].address()).await?,

@@ -53,8 +53,8 @@ pub fn protected_directory(
     Ok(path.canonicalize()?)
 }
 
-/// Creates and checks a directory like [`protected_directory`], but logs no warning. Instead, returns the first path
-/// that a group or another user may write to.
+/// Creates and checks a directory like [`protected_directory`], but logs no warning. Instead, returns the path to warn
+/// about: the directory or one of its parents, if a group or another user may write to it.
 ///
 /// # Errors
 /// Fails in the same cases as [`protected_directory`].

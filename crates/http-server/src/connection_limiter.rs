@@ -196,7 +196,7 @@ impl ConnectionLimiter {
         act(&mut self.table().eviction_queue)
     }
 
-    /// Runs `act` with the connections of all principals locked.
+    /// Locks the table of connections per principal, and runs `act` on it.
     pub(crate) fn shares<T>(&self, act: impl FnOnce(&mut Shares) -> T) -> T {
         act(&mut self.table().shares)
     }

@@ -71,7 +71,7 @@ pub enum ConstraintError {
     #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
     TooLong { bytes: usize, most: usize },
     #[error(
-        "predicate exceeds the parsing limit for all non-ASCII regular expressions of a framework: \
+        "predicate exceeds the parsing limit that a framework's non-ASCII regular expressions share: \
          use fewer character classes, avoid case-insensitive matching, or write the expressions in \
          ASCII"
     )]

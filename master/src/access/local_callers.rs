@@ -59,7 +59,7 @@ impl RequestKind {
             }
         };
         Err(format!(
-            "without credentials only root and the master's own user may {action}, and only on \
+            "without credentials, only root and the master's own user may {action}, and only on \
              the machine of the leading master, but {who_the_caller_is}; use sudo on that \
              machine, or start the masters with --credentials or --tls-ca"
         ))

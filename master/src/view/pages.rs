@@ -21,7 +21,7 @@ const NODE: usize = 64;
 pub(crate) enum Form {
     /// The v1 protobuf encoding, as fields of the enclosing message.
     Protobuf,
-    /// The JSON encoding of the v1 API. The entries are the elements of an array.
+    /// The JSON encoding of the v1 API. Each entry of the list is one element of a JSON array.
     Json,
     /// JSON of `/state`.
     Legacy,

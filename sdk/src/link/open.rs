@@ -26,7 +26,7 @@ const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 /// this is also the delay before the next check.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Zero delays for the leader search's built-in backoff. The scheduler and executor apply their own backoff between
+/// Disables the backoff of the leader search. The scheduler and executor apply their own backoff between
 /// attempts to connect.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 

@@ -16,7 +16,7 @@ use crate::shared::Shared;
 use crate::volumes::Visibility;
 
 /// Directories with the sockets of the D-Bus system bus and of each user's systemd instance. Over the bus, any user can
-/// read all command lines and start their own instance. That instance runs programs outside of the container.
+/// read the command lines of all processes, and start a systemd instance that runs programs outside of the container.
 const SYSTEMD_SOCKETS: [&str; 2] = ["/run/dbus", "/run/user"];
 
 /// Returns the files and directories that tasks must not read through the fetcher.

@@ -615,7 +615,7 @@ fn reservation_labels_count_towards_the_work_of_a_pass() {
         add_agent(&mut a, at(0), &format!("s{number}"), with_many_labels("other"));
     }
     add_agent(&mut a, at(0), "last", reserved(room(1, 0), "z"));
-    // Each pass checks five agents. If the roles did not share their scans, each pass would check only one agent.
+    // The work budget of a pass suffices for five agents, because one check of an agent serves all roles.
     assert_eq!(allocate(&mut a, at(0)), NONE);
     assert_eq!(allocate(&mut a, at(0)), ["A z last cpus(z):1"]);
 }

@@ -228,7 +228,7 @@ impl Frameworks {
         Some(replaced)
     }
 
-    /// Assigns a framework without a principal to `principal`.
+    /// Sets the framework's principal, if it has none yet.
     pub(crate) fn assign_principal(
         &mut self,
         id: &FrameworkId,

@@ -107,7 +107,7 @@ impl Task {
         }
     }
 
-    /// Records that the master has seen the TaskInfo, and the size of its stored fields.
+    /// Marks the TaskInfo as seen, and records the size of its stored fields.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
         self.bytes = size::of_task(info) + size::of_held_role(&self.role);
