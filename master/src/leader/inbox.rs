@@ -22,8 +22,6 @@ use crate::leader::link_backlog::{LinkBacklog, Unsent};
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;
-/// Interval at which an idle leader loop checks whether a paused caller may continue.
-const RESUME_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -90,7 +88,7 @@ impl Inbox {
                     self.last = None;
                     return message;
                 }
-                () = tokio::time::sleep(RESUME_INTERVAL), if self.backlog.has_paused_callers() => {}
+                () = self.backlog.relieved() => {}
             }
         }
     }
@@ -278,7 +276,9 @@ mod tests {
         assert!(inbox.try_recv().is_some());
         assert!(inbox.try_recv().is_none());
 
-        let (resumed, _) = tokio::join!(inbox.recv(), agent.recv());
-        assert!(resumed.is_some());
+        let mut resumed = std::pin::pin!(inbox.recv());
+        assert!(futures::poll!(&mut resumed).is_pending());
+        agent.recv().await;
+        assert!(matches!(futures::poll!(resumed), std::task::Poll::Ready(Some(_))));
     }
 }
