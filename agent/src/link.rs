@@ -2,6 +2,7 @@
 
 mod dial;
 pub(crate) mod local_masters;
+mod outgoing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,43 +11,22 @@ use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use mezzo_access::{Identity, ServerKind};
 use mezzo_agent_core::LinkId;
+use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master};
 use mezzo_replicated_log_election::{
     Address, Detector, DetectorSettings, LEADER_METADATA, LeaderSearch, Locator, LocatorError,
     Pauses,
 };
-use mezzo_types::FrameworkId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-use tokio_stream::StreamExt;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 use crate::link::dial::dial;
 use crate::link::local_masters::{LocalMasters, is_own};
+use crate::link::outgoing::BackPressure;
+pub(crate) use crate::link::outgoing::LinkHandle;
 
-/// Maximum number of queued messages to the master; overflow closes the link. The room above [`OUTGOING_PAUSE`] is for
-/// the replies to messages that the agent has already read.
-const OUTGOING_MAX: usize = 262_144;
-/// Number of queued messages to the master at which the agent stops reading from the master. Each rejected launch
-/// queues a status update, so without this pause a framework could overflow the queue. The value exceeds the number of
-/// updates that tasks and operations send at once after a reconnect.
-const OUTGOING_PAUSE: usize = 65_536;
-/// Interval at which an agent that has stopped reading checks the queue again.
-const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
-const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// Maximum bytes of queued executor messages for all frameworks together.
-///
-/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
-/// `FrameworkBudget`).
-const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
-/// Bytes added to the size of each queued executor message when it is counted against the memory limits. This way the
-/// limits also bound the number of small messages.
-const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 /// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
@@ -89,67 +69,6 @@ pub(crate) enum LinkEvent {
     Down {
         link: LinkId,
     },
-}
-
-/// The event loop's handle for sending messages on one stream to the master. Dropping it closes the stream.
-#[derive(Debug)]
-pub(crate) struct LinkHandle {
-    outgoing: mpsc::Sender<QueuedMessage<AgentToMaster>>,
-    memory: WaitingMemory,
-    _closed: oneshot::Sender<()>,
-}
-
-/// The queue of outgoing messages is full.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the master is not reading the agent's messages: the send queue is full ({OUTGOING_MAX} \
-     messages)"
-)]
-pub(crate) struct LinkCongested;
-
-impl LinkHandle {
-    pub(crate) fn send<'a>(
-        &self,
-        message: AgentToMaster,
-        principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
-    ) -> Result<(), LinkCongested> {
-        let message = match &message.message {
-            Some(agent_to_master::Message::ExecutorMessage(of_executor)) => {
-                let framework = FrameworkId::from(of_executor.framework_id.as_str());
-                let principal = principal_of(&framework);
-                let bytes = of_executor.data.len() + MESSAGE_OVERHEAD_BYTES;
-                // Executor messages must not make the agent stop reading from the master, which affects all frameworks.
-                let has_room = queued(&self.outgoing) < OUTGOING_PAUSE / 2;
-                let held = self.memory.hold(&framework, principal, bytes, message);
-                let Some(message) = held.filter(|_| has_room) else {
-                    tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
-                         already queued for the master");
-                    return Ok(());
-                };
-                message
-            }
-            _ => QueuedMessage::uncounted(message),
-        };
-        match self.outgoing.try_send(message) {
-            Ok(()) => Ok(()),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(LinkCongested),
-            // The stream has closed, so drop the message. The event loop is about to receive `LinkEvent::Down`.
-            Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
-        }
-    }
-}
-
-fn queued<M>(outgoing: &mpsc::Sender<M>) -> usize {
-    outgoing.max_capacity() - outgoing.capacity()
-}
-
-/// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Polls the queue,
-/// because reserving a slot would only wait for a queue that is completely full.
-async fn wait_for_room<M>(outgoing: &mpsc::WeakSender<M>) {
-    let is_busy = |queue: mpsc::Sender<M>| !queue.is_closed() && queued(&queue) >= OUTGOING_PAUSE;
-    while outgoing.upgrade().is_some_and(is_busy) {
-        tokio::time::sleep(ROOM_CHECK_INTERVAL).await;
-    }
 }
 
 /// The value of `--master` is invalid.
@@ -358,6 +277,7 @@ impl FailureLog {
 struct Stream {
     incoming: tonic::Streaming<MasterToAgent>,
     closed: oneshot::Receiver<()>,
+    back_pressure: BackPressure,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -406,19 +326,18 @@ async fn open(
         let connecting = local.connect(endpoint, masters.connect_timeout());
         connecting.await.map_err(connect_error)?
     };
-    let (outgoing, messages) = mpsc::channel(OUTGOING_MAX);
+    let (close, closed) = oneshot::channel();
+    let (handle, messages, back_pressure) = outgoing::queue(close);
     let mut client = AgentLinkClient::new(masters.identity.on(channel))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
-    let connecting = client.connect(ReceiverStream::new(messages).map(QueuedMessage::take));
+    let connecting = client.connect(messages);
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
     let answer = answer.map_err(|_| DialError::Silent { address: address.clone() })?;
     let incoming = answer
         .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?
         .into_inner();
-    let (close, closed) = oneshot::channel();
-    let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
-    Ok((LinkHandle { outgoing, memory, _closed: close }, Stream { incoming, closed }))
+    Ok((handle, Stream { incoming, closed, back_pressure }))
 }
 
 /// The event loop has stopped.
@@ -460,14 +379,13 @@ async fn forward(
     events: &mpsc::Sender<LinkEvent>,
     successor: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
-    let outgoing = handle.outgoing.downgrade();
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
     let mut successor = std::pin::pin!(successor);
     loop {
         let next_message = async {
-            wait_for_room(&outgoing).await;
+            stream.back_pressure.wait_for_room().await;
             stream.incoming.message().await
         };
         tokio::select! {
@@ -511,6 +429,8 @@ async fn forward(
 
 #[cfg(test)]
 mod tests {
+    use mezzo_proto::internal::v1::AgentToMaster;
+
     use super::*;
 
     fn read(master: &str) -> Result<Masters, MasterAddressError> {
@@ -643,69 +563,5 @@ mod tests {
         let (first, handle) = comes_up(&mut inbox).await;
         drop(handle);
         assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link == first));
-    }
-
-    /// Simulates an attack: executors try to overflow the send queue with empty messages, which would close the agent's
-    /// connection to the master.
-    #[tokio::test]
-    async fn empty_executor_messages_do_not_close_link() {
-        let (outgoing, _waiting) = mpsc::channel(OUTGOING_MAX);
-        let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
-        let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
-        for number in 0..2 * OUTGOING_PAUSE {
-            let message = mezzo_proto::internal::v1::ExecutorMessage {
-                framework_id: (number / 1000).to_string(),
-                ..Default::default()
-            };
-            let message = Some(agent_to_master::Message::ExecutorMessage(message));
-            handle.send(AgentToMaster { message }, |_| None).unwrap();
-        }
-        assert!(queued(&handle.outgoing) <= OUTGOING_PAUSE / 2);
-    }
-
-    /// Simulates an attack: a framework causes status updates faster than the master reads them.
-    #[tokio::test]
-    async fn backlog_of_updates_pauses_reading_and_does_not_close_link() {
-        use futures::FutureExt;
-
-        let (outgoing, mut waiting) = mpsc::channel(OUTGOING_MAX);
-        let weak = outgoing.downgrade();
-        let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
-        let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
-        for _ in 0..=OUTGOING_PAUSE {
-            handle.send(AgentToMaster::default(), |_| None).unwrap();
-        }
-        for _ in 0..2 {
-            assert!(wait_for_room(&weak).now_or_never().is_none());
-            assert!(waiting.recv().await.is_some());
-        }
-        assert!(wait_for_room(&weak).now_or_never().is_some());
-    }
-
-    /// Simulates an attack on the agent's memory: executors send large messages faster than the master reads them.
-    #[tokio::test]
-    async fn bounds_queued_executor_messages() {
-        let (outgoing, mut waiting) = mpsc::channel(OUTGOING_MAX);
-        let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
-        let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };
-        let message = |framework: &str| {
-            let message = mezzo_proto::internal::v1::ExecutorMessage {
-                framework_id: framework.to_owned(),
-                executor_id: "e".to_owned(),
-                data: vec![7; (4 << 20) - MESSAGE_OVERHEAD_BYTES].into(),
-            };
-            AgentToMaster { message: Some(agent_to_master::Message::ExecutorMessage(message)) }
-        };
-        for _ in 0..20 {
-            handle.send(message("greedy"), |_| None).unwrap();
-        }
-        handle.send(message("other"), |_| None).unwrap();
-        handle.send(AgentToMaster::default(), |_| None).unwrap();
-        drop(handle);
-        let mut arrived = 0;
-        while waiting.recv().await.is_some() {
-            arrived += 1;
-        }
-        assert_eq!(arrived, FRAMEWORK_MESSAGE_BYTES_MAX / (4 << 20) + 2);
     }
 }
