@@ -13,6 +13,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chdir, mkdir};
 
 use crate::launch::text;
+use crate::terminals::replace_host_terminals;
 
 /// Host-wide parts of `/proc`, which are made read-only because root could change them without any capability. The list
 /// includes `/proc/pressure`, where any user can set triggers: a process with thousands of triggers takes minutes to
@@ -80,6 +81,7 @@ impl ConfinementPlan {
             ignore_missing(forbid(path, MountRestriction::Writing))?;
         }
         protect_proc()?;
+        ignore_missing(replace_host_terminals().map_err(io::Error::from))?;
         self.cover()
     }
 

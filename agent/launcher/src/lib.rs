@@ -64,6 +64,7 @@ mod socket;
 mod spawn;
 mod state;
 mod table;
+mod terminals;
 mod upgrade;
 mod wire;
 mod zygote;

@@ -18,9 +18,7 @@ use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
 use crate::mounts::{Owners, copy_of, open_or_create, path};
 use crate::overlay::Overlays;
-
-/// The group `tty` of all common distributions.
-const TTY_GROUP: u32 = 5;
+use crate::terminals::mount_terminals;
 
 const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const NONE: Option<&str> = None;
@@ -133,10 +131,4 @@ fn replace_root(root: &OwnedFd) -> io::Result<()> {
         pivot_root(".", ".")?;
     }
     Ok(umount2(".", MntFlags::MNT_DETACH)?)
-}
-
-/// Mounts private pseudo-terminals. `root` is the host id of root in the container.
-fn mount_terminals(root: u32) -> Result<(), Errno> {
-    let options = format!("newinstance,ptmxmode=666,mode=620,gid={}", root + TTY_GROUP);
-    mount(Some("devpts"), "/dev/pts", Some("devpts"), NO_PROGRAMS, Some(options.as_str()))
 }

@@ -206,6 +206,25 @@ async fn dev_shm_is_private_and_removed_with_its_task() {
     f.finish().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn task_sees_only_its_own_terminals() {
+    let mut f = Fixture::new().await;
+    let open_terminal = |then: &str| {
+        format!(
+            r#"/usr/bin/python3 -u -c 'import os, signal
+print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {then}'"#
+        )
+    };
+    f.containers.launch(as_nobody(spec("victim", &open_terminal("signal.pause()"))));
+    f.started().await;
+    f.until("the victim has a terminal", |f| f.output("victim", "stdout").ends_with('\n')).await;
+    assert_eq!(f.run_as_nobody("c1", &open_terminal("pass"), &[]).await, "/dev/pts/0 0 ptmx\n");
+    f.containers.destroy(&"victim".into());
+    f.exited().await;
+    f.destroyed("victim").await;
+    f.finish().await;
+}
+
 /// A set-uid root program must not make a task root, unless `allow_privilege_escalation` is set. The test runs a
 /// set-uid copy of `id` to see which user it runs as.
 #[tokio::test(flavor = "multi_thread")]
