@@ -169,6 +169,7 @@ mod tests {
     fn closes_bpffs_without_sticky_bit() {
         let host = Host::new(0o777);
         claim(&host.options).unwrap();
+        assert!(is_protected(&host.options));
         assert!(!host.attack("mv mezzo taken"));
     }
 
