@@ -27,9 +27,8 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// Records that the batch of checkpoint writes ending at `position` was handed to the store. If `sync` is true,
-    /// this batch and all later batches count as durable only after [`Self::synced`] reports that this batch is on
-    /// disk.
+    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `sync` is true, this
+    /// batch and all later batches count as durable only after [`Self::synced`] reports that this batch is on disk.
     pub(crate) fn written(&mut self, position: Position, sync: bool) {
         if sync {
             self.syncing.push_back((self.written, position));

@@ -260,8 +260,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The caller has already
-    /// taken the first task's permit from `due`.
+    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The semaphore `due`
+    /// has one permit for each requested task. The caller has already taken the first task's permit.
     fn place(&mut self) {
         let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
         let mut capacity = OfferCapacity::of(&offer);
