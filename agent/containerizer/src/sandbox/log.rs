@@ -28,6 +28,7 @@ mod locks;
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -345,19 +346,16 @@ impl Log {
     ) -> io::Result<()> {
         fchown(draft, Some(like.uid()), Some(like.gid()))?;
         let end = head.offset.saturating_add(length);
-        let mut from = first_data(&self.file, head.offset)?;
-        while from < end {
-            let to = first_hole(&self.file, from)?.min(end);
+        // Find all data before reading any. In space that a task has only preallocated, ext4 and XFS report cached
+        // pages as data. The read-ahead of this copy would otherwise keep turning the next part of such a hole into data.
+        for Range { start: from, end: to } in data_ranges(&self.file, head.offset..end)? {
             (&self.file).seek(SeekFrom::Start(from))?;
             draft.seek(SeekFrom::Start(from.saturating_sub(head.offset)))?;
             // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
-            let copied = io::copy(&mut (&self.file).take(to.saturating_sub(from)), &mut draft)?;
-            if copied == 0 || copied < to.saturating_sub(from) {
-                return Err(io::Error::other(
-                    "the log file was truncated while it was being rotated",
-                ));
+            let copied = io::copy(&mut (&self.file).take(to - from), &mut draft)?;
+            if copied < to - from {
+                return Err(truncated());
             }
-            from = first_data(&self.file, to)?;
         }
         draft.set_len(length)?;
         set_xattr(draft, ATTRIBUTE, attribute(head.position, head.collapsed()).as_bytes())?;
@@ -538,6 +536,25 @@ pub fn first_data(file: &File, offset: u64) -> io::Result<u64> {
 /// Returns the offset of the first hole at or after `offset`. The end of the file counts as a hole.
 fn first_hole(file: &File, offset: u64) -> io::Result<u64> {
     seek(file, offset, Whence::SeekHole)
+}
+
+/// Returns the parts of `range` that are not holes. Fails if the file ends before `range` does.
+fn data_ranges(file: &File, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
+    let mut ranges = Vec::new();
+    let mut from = first_data(file, range.start)?;
+    while from < range.end {
+        let to = first_hole(file, from)?.min(range.end);
+        if to <= from {
+            return Err(truncated());
+        }
+        ranges.push(from..to);
+        from = first_data(file, to)?;
+    }
+    Ok(ranges)
+}
+
+fn truncated() -> io::Error {
+    io::Error::other("the log file was truncated while it was being rotated")
 }
 
 fn seek(file: &File, offset: u64, whence: Whence) -> io::Result<u64> {

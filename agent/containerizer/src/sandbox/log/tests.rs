@@ -248,6 +248,23 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
     }
 }
 
+/// Regression test: after `fallocate -l 900M stdout; head -c 6000 stdout`, rotation wrote 900 MB of zeros.
+#[test]
+fn does_not_copy_preallocated_space() {
+    let fixture = Fixture::new(&std::env::temp_dir());
+    let (log, mut file) = (fixture.log(), fixture.append());
+    change(&file, FallocateFlags::empty(), 0, 64 << 20).expect("preallocates");
+    file.write_all(b"end").expect("writes");
+    let mut reader = File::open(fixture.path("stdout")).expect("opens");
+    reader.read_exact(&mut [0; 6000]).expect("reads");
+
+    let limits = LogLimits { max_bytes: 16 << 20, ..LIMITS };
+    assert_eq!(log.rotate(limits, fixture.method).expect("rotates"), 1);
+    let used = fixture.path("stdout.1").metadata().expect("facts").blocks() * 512;
+    assert!(used < limits.max_bytes, "the rotated file uses {used} bytes");
+    assert_eq!(log.read(64 << 20, 5).expect("reads").1, "end");
+}
+
 /// Regression test: a task could disable rotation with `mkdir -p .stdout.rotating/x`.
 #[test]
 fn renames_directories_that_have_the_names_of_pieces() {
