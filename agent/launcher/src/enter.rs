@@ -164,8 +164,8 @@ pub(crate) struct EnterPlan {
     /// The command's working directory. If empty, the command runs in `directory`. The output file is opened in
     /// `directory` in either case.
     pub working_directory: CString,
-    /// Name of the file in `directory` for the command's stdout and stderr. If empty, both go to the `stdin`
-    /// descriptor.
+    /// Name of the file in `directory` for the command's stdout and stderr. If empty, the descriptor in the field
+    /// `stdin` is used for these streams too.
     pub output: CString,
     pub pidfd: OwnedFd,
     pub stdin: OwnedFd,

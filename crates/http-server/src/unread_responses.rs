@@ -352,7 +352,7 @@ mod tests {
     }
 
     /// Regression test: thousands of unfinished TLS handshakes made the master close the stream of a framework, because
-    /// that stream held more than any one of them.
+    /// that stream used more buffer memory than any single handshake.
     #[test]
     fn many_small_connections_do_not_displace_another_principal() {
         for attacker in [None, Some("attacker")] {

@@ -71,9 +71,8 @@ pub enum ConstraintError {
     #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
     TooLong { bytes: usize, most: usize },
     #[error(
-        "predicate exceeds the parsing limit that a framework's non-ASCII regular expressions share: \
-         use fewer character classes, avoid case-insensitive matching, or write the expressions in \
-         ASCII"
+        "predicate makes the framework's non-ASCII regular expressions too complex to parse: use \
+         fewer character classes, avoid case-insensitive matching, or write the expressions in ASCII"
     )]
     UnicodeClasses,
     #[error(

@@ -93,7 +93,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns two consecutive readings of cgroups that are far below their limits, apart from `changes`.
+    /// Creates cgroups that are far below their process limits, and overwrites the files in `changes`. Then checks
+    /// twice whether the process ids have run out, and returns both results.
     fn readings(changes: &[(&str, &str)]) -> [bool; 2] {
         let root = tempfile::tempdir().unwrap();
         for name in ["c", LAUNCHER] {

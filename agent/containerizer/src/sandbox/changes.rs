@@ -64,7 +64,7 @@ impl AsyncInotify {
     }
 }
 
-/// The set of files that readers follow for writes. Cheap to clone.
+/// The files that are watched for new data, for clients that follow them like `tail -f`. Cheap to clone.
 #[derive(Clone)]
 pub struct Changes(Arc<Shared>);
 

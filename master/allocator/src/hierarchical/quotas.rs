@@ -125,9 +125,9 @@ struct WithheldAgents {
     /// They are taken round-robin, starting at `next`.
     unseen: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// Number of agents that may still be moved from `unseen` back into the work queue, to check whether quota
-    /// guarantees still need their free resources. The limit keeps the next allocation pass short, and is reset after
-    /// each pass.
+    /// Number of agents that may still be moved from `unseen` back into the work queue. For each of these agents, the
+    /// next allocation pass checks whether its free resources are still needed for quota guarantees. The limit keeps
+    /// that pass short, and is reset after each pass.
     allowed: usize,
     /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
     names: SmallVec<[ResourceName; 2]>,
