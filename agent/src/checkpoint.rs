@@ -89,10 +89,10 @@ pub(crate) fn layout() -> Layout {
 }
 
 /// Returns whether `<work_dir>/slaves` has entries, which means that an agent ran tasks here before. Ignores
-/// `lost+found`, which exists if that directory is a mount point.
+/// `lost+found`, which exists if that directory is a mount point, and `.contexts`, which outlasts all sandboxes.
 fn holds_sandboxes(work_dir: &Path) -> bool {
     let entries = work_dir.join("slaves").read_dir().into_iter().flatten().flatten();
-    entries.map(|entry| entry.file_name()).any(|name| name != "lost+found")
+    entries.map(|entry| entry.file_name()).any(|name| name != "lost+found" && name != ".contexts")
 }
 
 /// The store of an agent's records.
@@ -370,6 +370,7 @@ mod tests {
     fn rejects_sandboxes_without_records() {
         let work = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(work.path().join("slaves/lost+found")).unwrap();
+        std::fs::create_dir(work.path().join("slaves/.contexts")).unwrap();
         drop(CheckpointStore::open(work.path()).unwrap());
         std::fs::remove_dir_all(store_path(work.path())).unwrap();
         std::fs::create_dir(work.path().join("slaves/S0")).unwrap();

@@ -21,8 +21,8 @@ use crate::{ExecutorSettings, IMAGES};
 pub struct ContainerizerConfig {
     /// Absolute path of the directory that contains the sandboxes.
     pub work_dir: PathBuf,
-    /// Absolute path of the directory for the exit status and context files of containers, and the launcher's socket
-    /// and log. These files are valid for one boot, so `/run/mezzo/…` is a good choice.
+    /// Absolute path of the directory for the exit status files of containers, and the launcher's socket and log.
+    /// These files are valid for one boot, so `/run/mezzo/…` is a good choice.
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,

@@ -207,7 +207,7 @@ impl Containerizer {
         }
     }
 
-    /// Releases the GPUs of a destroyed container, deletes its files in the runtime directory, and removes it from the
+    /// Releases the GPUs of a destroyed container, deletes its exit status and context files, and removes it from the
     /// launcher's list. Call it after the agent has deleted the container's checkpoint record.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);

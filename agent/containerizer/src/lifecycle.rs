@@ -210,6 +210,7 @@ impl ContainerTask {
             sandbox: self.sandbox.clone(),
             has_image: self.container().is_some_and(|container| container.has_image()),
             context_file: self.shared.context_path(&self.id),
+            old_context_file: self.shared.old_context_dir().join(self.id.as_str()),
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
         let refused_forks = Arc::clone(&self.refused_forks);

@@ -113,8 +113,9 @@ fn find_all(
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
     let found = found.collect::<Result<_, _>>()?;
-    remove_stale_files(&shared.exit_dir(), &ids);
-    remove_stale_files(&shared.context_dir(), &ids);
+    for dir in [shared.exit_dir(), shared.context_dir(), shared.old_context_dir()] {
+        remove_stale_files(&dir, &ids);
+    }
     Ok(found)
 }
 
@@ -263,6 +264,7 @@ fn add_kernel_evidence(
 fn remove_stale_files(dir: &Path, known: &BTreeSet<&str>) {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return,
         Err(e) => {
             tracing::warn!(
                 path = %dir.display(), error = %e,

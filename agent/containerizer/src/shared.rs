@@ -32,9 +32,15 @@ use crate::{ContainerizerConfig, DeviceGuard, StartError};
 /// status.
 const EXITS: &str = "exits";
 
-/// Subdirectory of the runtime directory with one file per container that has a command check. The file holds the user
-/// and the restrictions for the check.
-const CONTEXTS: &str = "contexts";
+/// Subdirectory of [`SANDBOXES`] with one file per container that has a command check. The file holds the user and the
+/// restrictions for the check.
+///
+/// A framework controls the size of these files, so they do not belong in the small runtime directory. Tasks must not
+/// change them, and confinement already hides [`SANDBOXES`]; any other place would cost each launch another mount.
+const CONTEXTS: &str = ".contexts";
+
+/// Subdirectory of the runtime directory in which the previous release wrote the files of [`CONTEXTS`].
+const OLD_CONTEXTS: &str = "contexts";
 
 /// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
 /// cgroups under one lock.
@@ -92,8 +98,7 @@ impl Shared {
         let cgroups = Cgroups::open(&facts, &config.cgroups_root, &isolators.controllers())
             .map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
-        let contexts = config.runtime_dir.join(CONTEXTS);
-        for dir in [&config.work_dir, &exits, &contexts] {
+        for dir in [&config.work_dir, &exits] {
             fs::create_dir_all(dir)
                 .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
         }
@@ -180,7 +185,11 @@ impl Shared {
     }
 
     pub(crate) fn context_dir(&self) -> PathBuf {
-        self.config.runtime_dir.join(CONTEXTS)
+        self.config.work_dir.join(SANDBOXES).join(CONTEXTS)
+    }
+
+    pub(crate) fn old_context_dir(&self) -> PathBuf {
+        self.config.runtime_dir.join(OLD_CONTEXTS)
     }
 
     pub(crate) fn context_path(&self, container: &ContainerId) -> PathBuf {

@@ -3,9 +3,9 @@
 //!
 //! The context is not part of the exit file, because a process of the container maps that file for writing.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use mezzo_agent_container::ProcessSpec;
@@ -14,10 +14,11 @@ use prost::Message;
 use crate::context::CommandContext;
 
 /// Maximum size of a context file in bytes: enough for the largest seccomp filter (32 KiB) and thousands of groups. The
-/// limit is needed because an image chooses its groups and working directory, and could fill the runtime directory.
+/// limit is needed because an image chooses its groups and working directory, and could fill the disk.
 const MAX_CONTEXT_FILE: usize = 64 * 1024;
 
 /// Writes the context of a container that is about to be launched. Omits the environment, which may contain secrets.
+/// Creates the file's directory if necessary.
 pub fn write_context_file(path: &Path, spec: &ProcessSpec) -> io::Result<()> {
     let bytes = CommandContext::without_environment(spec).encode_to_vec();
     if bytes.len() > MAX_CONTEXT_FILE {
@@ -26,6 +27,9 @@ pub fn write_context_file(path: &Path, spec: &ProcessSpec) -> io::Result<()> {
              {MAX_CONTEXT_FILE}; use fewer groups or a shorter working directory",
             bytes.len()
         )));
+    }
+    if let Some(directory) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     }
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;

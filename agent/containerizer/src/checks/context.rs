@@ -26,7 +26,9 @@ const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
 /// Returns the user and the restrictions that the container was launched with.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
-    read_context_file(&target.context_file).map(RunAs::Context).map_err(|error| {
+    let context = read_context_file(&target.context_file)
+        .or_else(|error| read_context_file(&target.old_context_file).map_err(|_| error));
+    context.map(RunAs::Context).map_err(|error| {
         io::Error::other(format!(
             "could not read the task's user and restrictions from {}: {error}; launch the task \
              again to resume its command checks",

@@ -84,6 +84,8 @@ pub(crate) struct Target {
     pub(crate) has_image: bool,
     /// Path of the file with the user and the restrictions that the container was launched with.
     pub(crate) context_file: PathBuf,
+    /// Path of the same file if the previous release launched the container.
+    pub(crate) old_context_file: PathBuf,
 }
 
 impl Checks {

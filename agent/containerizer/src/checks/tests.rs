@@ -62,6 +62,7 @@ impl Task {
             sandbox: "/".into(),
             has_image: false,
             context_file: "/no/such/file".into(),
+            old_context_file: "/no/such/file".into(),
         }
     }
 }

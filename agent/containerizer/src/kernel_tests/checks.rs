@@ -203,8 +203,41 @@ async fn check_ignores_sandbox_owner_that_the_task_chose() {
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;
-    let file = f.home.path().join("run/contexts/c1");
+    let file = f.home.path().join("work/slaves/.contexts/c1");
     f.until("the context file is removed", |_| !file.exists()).await;
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn context_file_is_outside_the_runtime_directory_and_hidden_from_tasks() {
+    let mut f = Fixture::new().await;
+    f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
+    f.started().await;
+    let file = f.home.path().join("work/slaves/.contexts/c1");
+    assert!(file.exists());
+    assert!(!f.home.path().join("run/contexts").exists());
+    let line = format!("test ! -e {}", file.display());
+    assert_eq!(f.check("c1", &line).await, CheckOutcome::Exited(0));
+    f.containers.destroy(&"c1".into());
+    f.exited().await;
+    f.destroyed("c1").await;
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_uses_context_file_of_the_previous_release() {
+    let mut f = Fixture::new().await;
+    f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
+    f.started().await;
+    let old = f.home.path().join("run/contexts");
+    fs::rename(f.home.path().join("work/slaves/.contexts"), &old).expect("rename");
+    f.kill_launcher().await;
+    assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
+    f.containers.destroy(&"c1".into());
+    f.exited().await;
+    f.destroyed("c1").await;
+    let (f, _) = f.restart(Vec::new()).await;
+    assert!(!old.join("c1").exists());
     f.finish().await;
 }
 
