@@ -45,7 +45,7 @@ use provision::ProvisionJob;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
 pub(crate) use user_namespace::UserNamespaces;
-pub(crate) use visibility::{create_top_directory, private_paths};
+pub(crate) use visibility::{create_top_directory, unfetchable_paths};
 
 /// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
 /// the kernel does most of that work under one lock.

@@ -20,7 +20,7 @@ use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
 use crate::isolators::Isolators;
-use crate::launch::{LaunchLimits, UserNamespaces, create_top_directory, private_paths};
+use crate::launch::{LaunchLimits, UserNamespaces, create_top_directory, unfetchable_paths};
 use crate::launcher_link::LauncherLink;
 use crate::lifecycle::Mailboxes;
 use crate::provisioner::Provisioner;
@@ -127,12 +127,13 @@ impl Shared {
             "the containerizer is ready"
         );
         let images = Images::new(config.images.clone());
+        let unfetchable = unfetchable_paths(&config, is_confined);
         Ok(Shared {
             containers: Containers::default(),
             accounts: Accounts::new(config.accounts.clone(), &cgroups),
             recovered_accounts: Mutex::default(),
             device_guard: OnceLock::new(),
-            fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config))
+            fetcher: Fetcher::new(fetcher::Limits::default(), unfetchable)
                 .with_cache(images.clone()),
             provisioner: Provisioner::new(&config.work_dir, images),
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,

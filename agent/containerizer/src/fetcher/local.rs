@@ -2,8 +2,8 @@
 //!
 //! A task must not be able to fetch a file that it could not read itself. So the agent opens the file with the
 //! permissions of the task's user. It also refuses files that are hidden from the task, even if that user may read
-//! them: files on procfs, which show the environments of other tasks, and the agent's files, including the sandboxes of
-//! other tasks.
+//! them: files on procfs, which show the environments of other tasks, pinned eBPF objects, the directories of
+//! logged-in users in `/run/user`, and the agent's files, including the sandboxes of other tasks.
 //!
 //! A task with an image can fetch only world-readable files. Such a task chooses its own user and groups, and all such
 //! tasks map to the same user and group ids on the host. So these ids must not give access to the host's files.
@@ -20,7 +20,7 @@ use mezzo_agent_container::{UNMAPPED_ID, id_in_container};
 use mezzo_agent_sys::{FileAccess, with_file_access};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
-use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
+use nix::sys::statfs::{BPF_FS_MAGIC, PROC_SUPER_MAGIC, fstatfs};
 use nix::unistd::geteuid;
 
 use super::error::FetchFault;
@@ -78,6 +78,9 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     let file_system = fstatfs(&found).map_err(|errno| FetchFault::OpenSource(errno.into()))?;
     if file_system.filesystem_type() == PROC_SUPER_MAGIC {
         return Err(FetchFault::Procfs);
+    }
+    if file_system.filesystem_type() == BPF_FS_MAGIC {
+        return Err(FetchFault::Hidden);
     }
     let found = File::from(found);
     if !found.metadata().map_err(FetchFault::OpenSource)?.is_file() {

@@ -532,6 +532,19 @@ fn refuses_files_of_the_agent_by_every_path() {
     fetch("working").unwrap();
 }
 
+#[test]
+fn refuses_paths_in_any_bpffs() {
+    let place = Fixture::new();
+    let bpffs = place.directory.path().join("bpf");
+    mezzo_agent_accounting::mount_bpffs(&bpffs).unwrap();
+    let uris = [uri(bpffs.to_str().unwrap())];
+    let fetched =
+        place.fetcher.fetch(&uris, &place.sandbox(), None, None, &CancellationToken::new());
+    umount(&bpffs).unwrap();
+    let fault = fetched.unwrap_err().fault;
+    assert!(matches!(fault, FetchFault::Hidden), "{fault}");
+}
+
 /// The fetcher must not open special files: opening a FIFO blocks until it has a writer, and opening a device can have
 /// side effects.
 #[test]

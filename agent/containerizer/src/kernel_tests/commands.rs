@@ -237,10 +237,13 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", "echo secret; sleep 1000"));
     let (pid, _) = f.started().await;
+    fs::create_dir_all("/run/user").expect("directory");
+    let in_run_user = tempfile::NamedTempFile::new_in("/run/user").expect("a file");
     let cases = [
         (f.sandbox("victim").join("stdout"), "the file is among the agent's own files"),
         (f.home.path().join("run/exits/victim"), "the file is among the agent's own files"),
         (format!("/proc/{pid}/environ").into(), "files on procfs"),
+        (in_run_user.path().to_owned(), "hidden from tasks"),
     ];
     for (number, (path, reason)) in cases.iter().enumerate() {
         let id = format!("thief-{number}");

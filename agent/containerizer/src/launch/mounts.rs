@@ -9,7 +9,7 @@ use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
 
-use super::private_paths;
+use super::visibility::private_paths;
 use crate::host::device_node::{device_at, is_in_device_directory};
 use crate::host::real_path::real_path;
 use crate::isolators::BoxError;

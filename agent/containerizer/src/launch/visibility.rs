@@ -19,8 +19,24 @@ use crate::volumes::Visibility;
 /// read the command lines of all processes, and start a systemd instance that runs programs outside of the container.
 const SYSTEMD_SOCKETS: [&str; 2] = ["/run/dbus", "/run/user"];
 
-/// Returns the files and directories that tasks must not read through the fetcher.
-pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
+/// Returns the directories of [`SYSTEMD_SOCKETS`] that the `confinement` isolator hides.
+fn hidden_sockets(work_dir: &Path) -> impl Iterator<Item = &'static str> {
+    // Hiding a directory that contains the work directory would hide the container's own sandbox too.
+    SYSTEMD_SOCKETS.into_iter().filter(move |path| !work_dir.starts_with(path))
+}
+
+/// Returns the files and directories that the fetcher must refuse. `is_confined` is true if the agent uses the
+/// `confinement` isolator. The fetcher itself recognizes procfs and bpffs, wherever they are mounted.
+pub(crate) fn unfetchable_paths(config: &ContainerizerConfig, is_confined: bool) -> Vec<PathBuf> {
+    let mut paths = private_paths(config);
+    if is_confined {
+        paths.extend(hidden_sockets(&config.work_dir).map(PathBuf::from));
+    }
+    paths
+}
+
+/// Returns the agent's files and directories, which tasks must neither fetch nor mount.
+pub(super) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
     // Include the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
     // mount point, and a path through that mount point would not pass through `work_dir`.
     let own =
@@ -59,9 +75,7 @@ pub(super) fn restrict(
         .extend(own.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
     let proc_mounts = proc_mounts.mount_points().map_err(LaunchError::at(LaunchStage::Sandbox))?;
     confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
-    // Hiding a directory that contains the work directory would hide the container's own sandbox too.
-    let sockets = SYSTEMD_SOCKETS.into_iter().filter(|path| !work_dir.starts_with(path));
-    confinement.hidden.extend(sockets.map(path_bytes));
+    confinement.hidden.extend(hidden_sockets(work_dir).map(path_bytes));
     confinement.read_only.push(path_bytes("/sys"));
     confinement.volumes.extend(volumes.visible.iter().map(path_bytes));
     confinement.sandboxes = path_bytes(work_dir.join(SANDBOXES));
@@ -87,6 +101,17 @@ mod tests {
     use nix::mount::umount;
 
     use super::*;
+
+    #[test]
+    fn fetcher_refuses_run_user_only_if_tasks_cannot_see_it() {
+        let refuses = |work_dir: &str, is_confined| {
+            let config = ContainerizerConfig::new(work_dir, "/run/mezzo", "mezzo-launcher");
+            unfetchable_paths(&config, is_confined).contains(&PathBuf::from("/run/user"))
+        };
+        assert!(refuses("/var/lib/mezzo", true));
+        assert!(!refuses("/var/lib/mezzo", false));
+        assert!(!refuses("/run/user/1000/mezzo", true));
+    }
 
     #[test]
     fn hides_pins_in_any_bpffs() {
