@@ -89,8 +89,11 @@ impl Core {
         status.timestamp = status.timestamp.or(own.timestamp);
         let container = own.container_status.unwrap_or_default();
         let reported = status.container_status.get_or_insert_default();
-        reported.container_id = reported.container_id.take().or(container.container_id);
-        reported.executor_pid = reported.executor_pid.or(container.executor_pid);
+        // As in Mesos, an executor may report a container that is nested in its own container.
+        if reported.container_id.as_ref().map(root_container) != container.container_id.as_ref() {
+            reported.container_id = container.container_id;
+        }
+        reported.executor_pid = container.executor_pid;
         reported.image = container.image;
         if reported.network_infos.is_empty() {
             reported.network_infos = container.network_infos;
@@ -158,4 +161,9 @@ impl Core {
             });
         });
     }
+}
+
+/// Returns the id of the top-level container that `id` is nested in, or `id` itself if it has no parent.
+fn root_container(id: &v1::ContainerId) -> &v1::ContainerId {
+    std::iter::successors(Some(id), |id| id.parent.as_deref()).last().unwrap_or(id)
 }

@@ -77,6 +77,42 @@ fn agent_completes_executor_status() {
     assert!(latest.timestamp.is_some() && executor_lines.network_infos.len() == 1);
 }
 
+/// Sends an update with the given container id and a forged pid, and returns the container status that the agent keeps.
+fn report_container(world: &mut World, id: v1::ContainerId, uuid: u8) -> v1::ContainerStatus {
+    let container_status = Some(v1::ContainerStatus {
+        container_id: Some(id),
+        executor_pid: Some(1),
+        ..v1::ContainerStatus::default()
+    });
+    let update = v1::TaskStatus { container_status, ..status("t", TaskState::TaskRunning, uuid) };
+    world.executor_call(None, update_call(update));
+    world.latest("t").container_status.unwrap()
+}
+
+fn nested(value: &str, parent: v1::ContainerId) -> v1::ContainerId {
+    v1::ContainerId { value: value.into(), parent: Some(Box::new(parent)) }
+}
+
+#[test]
+fn agent_overwrites_forged_pid_and_foreign_container_id() {
+    let (mut world, container) = World::with_executor();
+    let own = container.to_proto();
+    let foreign = v1::ContainerId { value: "foreign".into(), parent: None };
+    let forged = [foreign.clone(), nested("child", foreign.clone()), nested(&own.value, foreign)];
+    for (uuid, id) in (1..=u8::MAX).zip(forged) {
+        let kept = report_container(&mut world, id, uuid);
+        assert_eq!(kept.container_id.as_ref(), Some(&own));
+        assert_eq!(kept.executor_pid, Some(42));
+    }
+}
+
+#[test]
+fn agent_keeps_container_id_nested_in_executor_container() {
+    let (mut world, container) = World::with_executor();
+    let id = nested("grandchild", nested("child", container.to_proto()));
+    assert_eq!(report_container(&mut world, id.clone(), 1).container_id, Some(id));
+}
+
 #[test]
 fn additional_task_waits_for_container_resize() {
     let (mut world, container) = World::with_executor();

@@ -69,11 +69,11 @@ fn assert_fully_listed(register: &Register, victim: &v1::TaskInfo) {
     assert_eq!(register.frameworks.last(), Some(&owner("z")));
 }
 
-fn container_status(parents: usize) -> Option<v1::ContainerStatus> {
+fn container_status(root: &ContainerId, parents: usize) -> Option<v1::ContainerStatus> {
     let child = |parent: Option<v1::ContainerId>| {
         Some(v1::ContainerId { value: "x".into(), parent: parent.map(Box::new) })
     };
-    let container_id = (0..=parents).fold(None, |parent, _| child(parent));
+    let container_id = (0..parents).fold(Some(root.to_proto()), |parent, _| child(parent));
     Some(v1::ContainerStatus { container_id, ..v1::ContainerStatus::default() })
 }
 
@@ -84,26 +84,26 @@ fn parents(status: &v1::TaskStatus) -> usize {
 
 /// Simulates an attack: an executor sends a status whose container id has as many nested parents as the protobuf depth
 /// limit allows. `Register` wraps the status in one more message, so the master could not decode it unless the agent
-/// shortens the chain of parents.
+/// replaces the id.
 #[test]
-fn cuts_deeply_nested_container_id() {
-    let (mut world, _) = World::with_executor();
+fn replaces_deeply_nested_container_id() {
+    let (mut world, container) = World::with_executor();
     let call = update_call(v1::TaskStatus {
-        container_status: container_status(59),
+        container_status: container_status(&container, 59),
         ..status("t", TaskState::TaskFinished, 1)
     });
     world.executor_call(None, decode_checked(&call.encode_to_vec()).unwrap());
     let register = world.accepted_registration();
-    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(8));
+    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(0));
 }
 
 #[test]
 fn cuts_deeply_nested_container_id_from_earlier_release() {
-    let (mut world, _) = World::with_executor();
+    let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskFinished, 1);
     for record in world.records.tasks.values_mut() {
         for status in record.updates.iter_mut().chain(&mut record.latest) {
-            status.container_status = container_status(59);
+            status.container_status = container_status(&container, 59);
         }
     }
     world.restart(config(), &[]);
