@@ -24,7 +24,7 @@ const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 55\r\n\r\n\
     this port is encrypted: use https://, or --tls-ca FILE\n";
 
-/// Accepts connections with the certificate of this process.
+/// Accepts TLS connections, and presents this process's certificate to the client.
 #[derive(Debug, Clone)]
 pub struct Acceptor {
     tls: Tls,

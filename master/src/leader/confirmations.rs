@@ -28,9 +28,9 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// The latest log position in the view (the copy of the cluster state that serves reads) when this group of readers
-    /// was formed. The readers may have seen uncommitted changes up to that position, so they wait until it is
-    /// committed.
+    /// The log position that the view had reached when this group of readers was formed. The view is the copy of the
+    /// cluster state that serves reads. The readers may have seen uncommitted changes up to that position, so they wait
+    /// until it is committed.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,

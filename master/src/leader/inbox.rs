@@ -112,7 +112,8 @@ impl Inbox {
         }
     }
 
-    /// Counts a message to an agent against the caller whose message was taken last; see [`LinkBacklog`].
+    /// Charges an outgoing message for an agent to the caller whose call was last taken from the inbox;
+    /// see [`LinkBacklog`].
     pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
         // Never pause `Others`: unrelated clients share that queue.
         let caller = self.last.as_ref().filter(|caller| **caller != Caller::Others)?;
@@ -264,7 +265,7 @@ mod tests {
             inbox.file(call("greedy"));
         }
         let (messages, mut agent) = queue(LINK_QUEUE);
-        // Each call causes as many bytes as an ACCEPT with the largest launches.
+        // Each call queues as many bytes for the agent as an ACCEPT with launches of the maximum size.
         let bytes = 48 << 20;
         while inbox.try_recv().is_some() {
             let unsent = inbox.count_unsent(LinkId(1), bytes);
