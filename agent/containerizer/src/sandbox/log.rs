@@ -263,6 +263,8 @@ impl Log {
     }
 
     /// Rotates until the file is within its size limit, and returns the number of rotations. Blocks while copying.
+    ///
+    /// Fails with `UnexpectedEof` if the task removed data while it was being copied. The copy is then discarded.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
         let mut times = 0;
         // Limit the number of rotations, so that a task that writes faster than the agent copies cannot starve other
@@ -300,14 +302,17 @@ impl Log {
             self.remove(&self.piece_name(number))?;
         }
         self.remove(&self.draft_name())?;
-        self.draft(head, length, &facts)?;
+        let copied = self.draft(head, length, &facts)?;
 
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
         let draft = self.draft_name();
-        if self.file.metadata()?.len() <= head.offset.saturating_add(length) {
-            // The task truncated the file meanwhile.
+        let end = head.offset.saturating_add(length);
+        // The task may have truncated the file meanwhile, or moved its data behind `end` by inserting a hole.
+        if self.file.metadata()?.len() <= end
+            || total_length(&data_ranges(&self.file, head.offset..end)?) < copied
+        {
             self.remove(&draft)?;
-            return Ok(false);
+            return Err(data_removed());
         }
         self.make_room()?;
         punch(&self.file, head.offset, length)?;
@@ -319,8 +324,8 @@ impl Log {
     }
 
     /// Copies the oldest `length` unrotated bytes to a temporary file (the draft), and syncs that file. The rotation
-    /// later renames the draft to `.1`.
-    fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<()> {
+    /// later renames the draft to `.1`. Returns the number of copied bytes, without holes.
+    fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<u64> {
         let flags =
             OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let draft = openat(
@@ -343,23 +348,25 @@ impl Log {
         head: Head,
         length: u64,
         like: &std::fs::Metadata,
-    ) -> io::Result<()> {
+    ) -> io::Result<u64> {
         fchown(draft, Some(like.uid()), Some(like.gid()))?;
         let end = head.offset.saturating_add(length);
         // Find all data before reading any. In space that a task has only preallocated, ext4 and XFS report cached
         // pages as data. The read-ahead of this copy would otherwise keep turning the next part of such a hole into data.
-        for Range { start: from, end: to } in data_ranges(&self.file, head.offset..end)? {
+        let ranges = data_ranges(&self.file, head.offset..end)?;
+        for &Range { start: from, end: to } in &ranges {
             (&self.file).seek(SeekFrom::Start(from))?;
             draft.seek(SeekFrom::Start(from.saturating_sub(head.offset)))?;
             // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
             let copied = io::copy(&mut (&self.file).take(to - from), &mut draft)?;
             if copied < to - from {
-                return Err(truncated());
+                return Err(data_removed());
             }
         }
         draft.set_len(length)?;
         set_xattr(draft, ATTRIBUTE, attribute(head.position, head.collapsed()).as_bytes())?;
-        draft.sync_all()
+        draft.sync_all()?;
+        Ok(total_length(&ranges))
     }
 
     /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so on, up to the first
@@ -545,7 +552,7 @@ fn data_ranges(file: &File, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
     while from < range.end {
         let to = first_hole(file, from)?.min(range.end);
         if to <= from {
-            return Err(truncated());
+            return Err(data_removed());
         }
         ranges.push(from..to);
         from = first_data(file, to)?;
@@ -553,8 +560,13 @@ fn data_ranges(file: &File, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
     Ok(ranges)
 }
 
-fn truncated() -> io::Error {
-    io::Error::other("the log file was truncated while it was being rotated")
+fn total_length(ranges: &[Range<u64>]) -> u64 {
+    ranges.iter().map(|range| range.end - range.start).sum()
+}
+
+fn data_removed() -> io::Error {
+    let message = "the task removed data from the log file while it was being rotated";
+    io::Error::new(io::ErrorKind::UnexpectedEof, message)
 }
 
 fn seek(file: &File, offset: u64, whence: Whence) -> io::Result<u64> {

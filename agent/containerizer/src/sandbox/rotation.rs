@@ -12,7 +12,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
@@ -88,6 +88,8 @@ struct WatchedFile {
     /// True if the last attempt to rotate or watch this file failed. Further failures are not logged until a rotation
     /// succeeds.
     failed: AtomicBool,
+    /// Number of rotations that discarded their copy, because the task removed data from the file meanwhile.
+    discarded: AtomicU32,
 }
 
 impl std::fmt::Debug for Rotation {
@@ -242,6 +244,7 @@ impl Rotator {
             inode,
             rotating: AtomicBool::new(false),
             failed: AtomicBool::new(false),
+            discarded: AtomicU32::new(0),
         };
         let mut state = self.state();
         let key = state.next;
@@ -351,6 +354,7 @@ impl Rotator {
     }
 
     async fn rotate_in_turn(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
+        tokio::time::sleep(watched.backoff()).await;
         // The semaphore is never closed.
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
         let file = Arc::clone(&watched);
@@ -372,6 +376,9 @@ impl Rotator {
                 times > 0
             }
             Err(error) => {
+                if error.kind() == io::ErrorKind::UnexpectedEof {
+                    watched.discarded.fetch_add(1, Ordering::AcqRel);
+                }
                 watched.warn_once(
                     &error,
                     "could not rotate a task's log file; will retry after the next write",
@@ -393,6 +400,13 @@ impl Rotator {
 }
 
 impl WatchedFile {
+    /// Returns the delay before each rotation. It is zero at first, and doubles with every discarded copy. Otherwise a
+    /// task could make the agent copy the same data every second, by truncating one byte during each copy. A
+    /// successful rotation does not reset the delay, because a task can cause one without writing any data.
+    fn backoff(&self) -> Duration {
+        CHECK_DELAY * (2_u32.saturating_pow(self.discarded.load(Ordering::Acquire)) - 1)
+    }
+
     /// Logs a warning once, until a rotation succeeds again.
     fn warn_once(&self, error: &io::Error, what: &str) {
         if !self.failed.swap(true, Ordering::AcqRel) {

@@ -1,6 +1,7 @@
 use std::fs;
 use std::thread;
 
+use nix::fcntl::{FallocateFlags, fallocate};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -59,4 +60,31 @@ fn rotates_while_blocking_thread_pool_is_full() {
 
     rotation.watch(&"running".into(), sandbox.path(), outputs.map(OwnedFd::from).each_ref());
     wait_until("the rotation", || sandbox.path().join("stdout.1").exists());
+}
+
+/// Regression test: a task made the agent copy the same 100 MB every second, by changing the file during each copy.
+#[test]
+fn backs_off_if_task_removes_data_during_the_copy() {
+    let runtime = Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let (sandbox, outputs) = full_sandbox();
+    let locks = LogLocks::default();
+    let rotation = Rotation::start(sandbox.path(), LIMITS, locks.clone()).unwrap();
+    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+
+    rotation.watch(&"running".into(), sandbox.path(), outputs.map(OwnedFd::from).each_ref());
+    let [stdout, stderr] = OUTPUTS.map(|name| {
+        let draft = sandbox.path().join(format!(".{name}.rotating"));
+        wait_until("the copy", || draft.metadata().is_ok_and(|facts| facts.len() > 0));
+        File::options().write(true).open(sandbox.path().join(name)).unwrap()
+    });
+    stdout.set_len(LIMITS.max_bytes).unwrap();
+    let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    fallocate(&stderr, punch, 0, 8 << 10).unwrap();
+    drop(guards);
+
+    wait_until("the backoff of both files", || {
+        rotation.0.rotator.state().logs.values().all(|file| file.backoff() == CHECK_DELAY)
+    });
 }
