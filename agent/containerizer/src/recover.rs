@@ -86,7 +86,8 @@ pub(crate) async fn recover(
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
     for found in &mut all {
         add_kernel_evidence(&shared, found);
-        shared.sandboxes.adopt(&found.id, &found.sandbox);
+        let principal = shared.containers.get(&found.id).map(|known| known.principal.clone());
+        shared.sandboxes.adopt(&found.id, principal.unwrap_or_default(), &found.sandbox);
     }
     Ok(all)
 }

@@ -4,7 +4,7 @@
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
+use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE, short_principal};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, SeccompRequest};
@@ -142,7 +142,8 @@ fn create_sandbox(
         executor: spec.executor_id.clone(),
         container: spec.container_id.clone(),
     };
-    let sandbox = shared.sandboxes.create(&ids, Some(owner)).map_err(no_sandbox)?;
+    let principal = short_principal(&spec.framework);
+    let sandbox = shared.sandboxes.create(&ids, principal, Some(owner)).map_err(no_sandbox)?;
     mezzo_fault_points::hit!("agent.launch.sandboxed");
     Ok(sandbox)
 }

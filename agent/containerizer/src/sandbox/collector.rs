@@ -655,7 +655,9 @@ mod tests {
             tokio::task::spawn_blocking(move || {
                 for run in 0..200 {
                     let of = of("a", "e", &format!("c{maker}-{run}"));
-                    sandboxes.create(&of, None).expect("creation should succeed during removals");
+                    sandboxes
+                        .create(&of, String::new(), None)
+                        .expect("creation should succeed during removals");
                     Handle::current().block_on(sandboxes.ended(&of.container));
                 }
             })

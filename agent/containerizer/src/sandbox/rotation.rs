@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use mezzo_types::ContainerId;
+use mezzo_types::{ContainerId, FrameworkId};
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -26,6 +26,7 @@ use tokio::time::timeout;
 use super::changes::AsyncInotify;
 use super::log::{Log, LogLimits, LogLocks, Method};
 use crate::blocking::spawn_detached;
+use crate::framework_permits::FrameworkPermits;
 
 /// Delay between a write to an output file and the check whether the file needs rotation.
 const CHECK_DELAY: Duration = Duration::from_secs(1);
@@ -40,6 +41,13 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
+
+/// The framework and the principal of a container. Their rotations take turns with those of other owners.
+#[derive(Clone, Debug)]
+pub(crate) struct LogOwner {
+    pub(crate) framework: FrameworkId,
+    pub(crate) principal: String,
+}
 
 /// Rotates the output of running containers. Cheap to clone.
 #[derive(Clone)]
@@ -62,6 +70,9 @@ struct Rotator {
     /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
     due: Notify,
     turns: Arc<Semaphore>,
+    /// Limits how many rotations of each framework and principal may hold or wait for a permit of `turns`. Otherwise
+    /// the files of a thousand tasks would delay the rotations of all other frameworks.
+    per_framework: FrameworkPermits,
 }
 
 #[derive(Default)]
@@ -80,6 +91,7 @@ struct State {
 /// A watched output file. It is not kept open, because there may be thousands.
 struct WatchedFile {
     container: ContainerId,
+    owner: LogOwner,
     sandbox: PathBuf,
     name: &'static str,
     inode: u64,
@@ -127,13 +139,20 @@ impl Rotation {
             state: Mutex::default(),
             due: Notify::new(),
             turns: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
+            per_framework: FrameworkPermits::new(ROTATIONS_AT_ONCE),
         });
         let pump = method.map(|_| tokio::spawn(Arc::clone(&rotator).keep()).abort_handle());
         Ok(Rotation(Arc::new(Shared { rotator, pump, recovery_deadline: OnceLock::new() })))
     }
 
     /// Starts rotating the output of a container that is about to run.
-    pub(crate) fn watch(&self, container: &ContainerId, sandbox: &Path, outputs: [&OwnedFd; 2]) {
+    pub(crate) fn watch(
+        &self,
+        container: &ContainerId,
+        owner: &LogOwner,
+        sandbox: &Path,
+        outputs: [&OwnedFd; 2],
+    ) {
         let rotator = &self.0.rotator;
         if rotator.method.is_none() {
             return;
@@ -141,7 +160,7 @@ impl Rotation {
         rotator.state().of.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
-                Ok(facts) => rotator.take(container, sandbox, name, facts.st_ino),
+                Ok(facts) => rotator.take(container, owner, sandbox, name, facts.st_ino),
                 Err(error) => {
                     tracing::warn!(
                         %container, name, %error,
@@ -154,7 +173,7 @@ impl Rotation {
 
     /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks for at most
     /// [`CHECK_TIMEOUT`]; all calls together block for at most [`RECOVERY_TIMEOUT`].
-    pub(crate) fn watch_again(&self, container: &ContainerId, sandbox: &Path) {
+    pub(crate) fn watch_again(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
         rotator.state().of.entry(container.clone()).or_default();
@@ -164,7 +183,7 @@ impl Rotation {
         let (running, ended) = mpsc::sync_channel::<()>(0);
         start_thread(move || {
             let _running = running;
-            rotator.recover(&id, &sandbox, method);
+            rotator.recover(&id, &owner, &sandbox, method);
         });
         let deadline = self.0.recovery_deadline.get_or_init(|| Instant::now() + RECOVERY_TIMEOUT);
         let remaining = deadline.saturating_duration_since(Instant::now());
@@ -215,14 +234,14 @@ impl Rotator {
         Log::open(File::open(sandbox)?.into(), name, inode, self.locks.clone())
     }
 
-    fn recover(&self, container: &ContainerId, sandbox: &Path, method: Method) {
+    fn recover(&self, container: &ContainerId, owner: &LogOwner, sandbox: &Path, method: Method) {
         for name in OUTPUTS {
             let opened = self.open(sandbox, name, None).and_then(|log| {
                 log.recover(method)?;
                 Ok(log.file().metadata()?.ino())
             });
             match opened {
-                Ok(inode) => self.take(container, sandbox, name, inode),
+                Ok(inode) => self.take(container, owner, sandbox, name, inode),
                 // The launch failed before it created the output files.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -236,9 +255,17 @@ impl Rotator {
         }
     }
 
-    fn take(&self, container: &ContainerId, sandbox: &Path, name: &'static str, inode: u64) {
+    fn take(
+        &self,
+        container: &ContainerId,
+        owner: &LogOwner,
+        sandbox: &Path,
+        name: &'static str,
+        inode: u64,
+    ) {
         let watched = WatchedFile {
             container: container.clone(),
+            owner: owner.clone(),
             sandbox: sandbox.to_owned(),
             name,
             inode,
@@ -355,7 +382,9 @@ impl Rotator {
 
     async fn rotate_in_turn(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         tokio::time::sleep(watched.backoff()).await;
-        // The semaphore is never closed.
+        let LogOwner { framework, principal } = &watched.owner;
+        // The semaphores are never closed.
+        let Ok(_own) = self.per_framework.acquire(framework, principal).await else { return };
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
         let file = Arc::clone(&watched);
         if let Some(ended) = start_thread(move || self.rotate(key, &file)) {

@@ -12,7 +12,7 @@ use tokio::task::AbortHandle;
 use super::collector::{Collector, Removals};
 use super::log::{LogLimits, LogLocks};
 use super::retention::Retention;
-use super::rotation::Rotation;
+use super::rotation::{LogOwner, Rotation};
 use super::{FileOwner, Sandbox, SandboxError, SandboxId};
 use crate::blocking::run_delayable;
 
@@ -74,6 +74,7 @@ impl Sandboxes {
     pub(crate) fn create(
         &self,
         of: &SandboxId,
+        principal: String,
         owner: Option<FileOwner>,
     ) -> Result<Sandbox, SandboxError> {
         self.collector.begin(&of.container, Some(of.clone()));
@@ -81,16 +82,19 @@ impl Sandboxes {
             let _guard = self.collector.layout.read().unwrap_or_else(PoisonError::into_inner);
             Sandbox::create(&self.work_dir, of, owner)?
         };
-        self.rotation.watch(&of.container, &sandbox.path, [&sandbox.stdout, &sandbox.stderr]);
+        let log_owner = LogOwner { framework: of.framework.clone(), principal };
+        let outputs = [&sandbox.stdout, &sandbox.stderr];
+        self.rotation.watch(&of.container, &log_owner, &sandbox.path, outputs);
         Ok(sandbox)
     }
 
     /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from garbage collection.
     /// `sandbox` is empty if the path is unknown. Blocks briefly.
-    pub(crate) fn adopt(&self, container: &ContainerId, sandbox: &Path) {
+    pub(crate) fn adopt(&self, container: &ContainerId, principal: String, sandbox: &Path) {
         let of = SandboxId::of_path(&self.work_dir, sandbox);
-        if of.is_some() {
-            self.rotation.watch_again(container, sandbox);
+        if let Some(of) = &of {
+            let owner = LogOwner { framework: of.framework.clone(), principal };
+            self.rotation.watch_again(container, owner, sandbox);
         }
         self.collector.begin(container, of);
     }

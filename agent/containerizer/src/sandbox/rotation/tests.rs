@@ -20,6 +20,10 @@ fn full_sandbox() -> (TempDir, [File; 2]) {
     (sandbox, outputs)
 }
 
+fn owner(name: &str) -> LogOwner {
+    LogOwner { framework: name.into(), principal: name.to_owned() }
+}
+
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !condition() {
@@ -38,14 +42,23 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
     let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
 
-    rotation.watch(&"running".into(), blocked.path(), outputs.map(OwnedFd::from).each_ref());
+    rotation.watch(
+        &"running".into(),
+        &owner("a"),
+        blocked.path(),
+        outputs.map(OwnedFd::from).each_ref(),
+    );
     wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
     let deadline = Instant::now() + Duration::from_secs(60);
     for number in 0..100 {
-        rotation.watch_again(&format!("recovered-{number}").as_str().into(), blocked.path());
+        rotation.watch_again(
+            &format!("recovered-{number}").as_str().into(),
+            owner("a"),
+            blocked.path(),
+        );
         assert!(Instant::now() < deadline, "recovery waits for each blocked container");
     }
-    rotation.watch_again(&"other".into(), other.path());
+    rotation.watch_again(&"other".into(), owner("a"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
 
@@ -58,7 +71,12 @@ fn rotates_while_blocking_thread_pool_is_full() {
     let (sandbox, outputs) = full_sandbox();
     let rotation = Rotation::start(sandbox.path(), LIMITS, LogLocks::default()).unwrap();
 
-    rotation.watch(&"running".into(), sandbox.path(), outputs.map(OwnedFd::from).each_ref());
+    rotation.watch(
+        &"running".into(),
+        &owner("a"),
+        sandbox.path(),
+        outputs.map(OwnedFd::from).each_ref(),
+    );
     wait_until("the rotation", || sandbox.path().join("stdout.1").exists());
 }
 
@@ -73,7 +91,12 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
     let guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
 
-    rotation.watch(&"running".into(), sandbox.path(), outputs.map(OwnedFd::from).each_ref());
+    rotation.watch(
+        &"running".into(),
+        &owner("a"),
+        sandbox.path(),
+        outputs.map(OwnedFd::from).each_ref(),
+    );
     let [stdout, stderr] = OUTPUTS.map(|name| {
         let draft = sandbox.path().join(format!(".{name}.rotating"));
         wait_until("the copy", || draft.metadata().is_ok_and(|facts| facts.len() > 0));
@@ -87,4 +110,26 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     wait_until("the backoff of both files", || {
         rotation.0.rotator.state().logs.values().all(|file| file.backoff() == CHECK_DELAY)
     });
+}
+
+/// Regression test: the rotations of one framework's many tasks all ran before that of another framework.
+#[test]
+fn frameworks_take_turns() {
+    let runtime = Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
+    let locks = LogLocks::default();
+    let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
+    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+    let outputs = outputs.map(OwnedFd::from);
+    // Each of these containers would hold both turns for `ROTATION_TIMEOUT`.
+    for number in 0..100 {
+        let container = format!("busy-{number}").as_str().into();
+        rotation.watch(&container, &owner("busy"), blocked.path(), outputs.each_ref());
+    }
+    wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
+
+    rotation.watch_again(&"other".into(), owner("other"), other.path());
+    wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
