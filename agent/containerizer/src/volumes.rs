@@ -313,7 +313,8 @@ fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
         .map_err(|error| failed(io::Error::other(chain(&error))))
 }
 
-/// Moves an entry atomically to the next unused name of `names` in a directory on the same file system.
+/// Atomically moves `path` into `directory`, which must be on the same file system. The new name is the next unused
+/// number from `names`.
 fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<()> {
     for number in names {
         let to = directory.join(number.to_string());

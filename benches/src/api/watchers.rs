@@ -196,8 +196,8 @@ impl Records {
         while let Some(rest) = self.content.get(at..)
             && let Some(end) = rest.iter().position(|byte| *byte == b'\n')
         {
-            let length =
-                std::str::from_utf8(&rest[..end]).context("the record length is not UTF-8")?;
+            let length = std::str::from_utf8(&rest[..end])
+                .context("the length prefix of a RecordIO record is not valid UTF-8 text")?;
             let length: usize =
                 length.parse().with_context(|| format!("invalid record length `{length}`"))?;
             let Some(record) = rest.get(end + 1..end + 1 + length) else { break };

@@ -1,7 +1,7 @@
 //! A socket with read and write timeouts.
 //!
-//! hyper's header timeout is not used. It also runs between requests, and starts only once the protocol is
-//! known, so a peer that sends nothing would never time out.
+//! hyper's header timeout is not used, for two reasons. First, it keeps running between requests. Second, it starts
+//! only once the protocol is known, so a peer that sends nothing would never time out.
 
 use std::io;
 use std::pin::Pin;

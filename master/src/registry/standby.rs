@@ -1,4 +1,5 @@
-//! The hot standby of a follower: a core and a view that are kept ready for a failover.
+//! The hot standby of a follower: a core and a view (the copy of the state that the API reads), kept ready for a
+//! failover.
 
 use std::sync::Arc;
 

@@ -70,8 +70,8 @@ impl Master {
             return Ok(());
         }
         Err(format!(
-            "accept.operations has {launches} tasks and task groups: the agent's reservations and \
-             volumes allow at most {} in one call; use several calls",
+            "accept.operations has {launches} tasks and task groups, but the limit per call is {} \
+             because the agent has many reservations and volumes; use several calls",
             FEW_LAUNCHES.max(WORK_MAX / each)
         ))
     }
