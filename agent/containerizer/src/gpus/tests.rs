@@ -77,7 +77,7 @@ fn distinguishes_failing_library_from_missing_library() {
         nvml::ask(Some(no_library.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
-    // This library is not in the search path, just as `libnvidia-ml.so.1` is not on most machines.
+    // Use a library that does not exist, to simulate a machine without `libnvidia-ml.so.1`.
     let absent = nvml::ask(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
     assert!(matches!(absent, NvmlOutcome::Absent), "{absent:?}");
     // If the NVML library fails, discovery succeeds and finds no GPUs.

@@ -1,4 +1,4 @@
-//! `kill -9` and power loss at every step of a pull and of its removal.
+//! Tests `kill -9` and power loss at every step of pulling and removing an image.
 //!
 //! Each test runs again as a child process, which kills itself at the n-th message that the crate logs.
 

@@ -422,7 +422,8 @@ fn reserve_that_changes_nothing_needs_permission() {
     may_operate(&acls(), Some("ann"), &operation, &total).expect("ann may reserve for web");
 }
 
-/// The attack: the memory's existing reservation for `db` hides that the CPUs get the same reservation.
+/// The attack: one RESERVE refines memory that is already reserved for `db`, and also reserves unreserved CPUs for
+/// `db`. The ACL check must notice the new reservation of the CPUs.
 #[test]
 fn refinement_does_not_hide_reservation_for_parent_role() {
     let acls =
