@@ -264,7 +264,7 @@ pub async fn connect_to_peer(
     connect(endpoint, secrecy).await
 }
 
-/// The servers to which a client refuses to connect without encryption, because they would receive its secrets.
+/// Decides which servers a client refuses on an unencrypted connection, so that they do not receive its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EncryptionPolicy {
     /// Connect to any server. No check is needed, because the client sends no secrets or the connection is encrypted.

@@ -139,8 +139,8 @@ pub enum MessageError {
     Misdirected { to: u64, node_id: u64 },
 
     #[error(
-        "a raft message of node {from} came from node {sender}, but a node may send only its own \
-         messages; check that each node has the correct addresses of the other nodes"
+        "node {sender} sent a raft message that claims to be from node {from}; check that each node \
+         has the correct addresses of the other nodes"
     )]
     Misattributed { from: u64, sender: u64 },
 

@@ -460,7 +460,10 @@ fn rejects_messages_that_would_panic_raft() {
     let error = node
         .step(Some(3), &heartbeat.encode_to_vec(), &mut |_| {})
         .expect_err("the message should be rejected");
-    assert!(error.to_string().contains("message of node 2 came from node 3"), "{error}");
+    assert!(
+        error.to_string().contains("node 3 sent a raft message that claims to be from node 2"),
+        "{error}"
+    );
     node.step(Some(2), &heartbeat.encode_to_vec(), &mut |_| {}).expect("taken");
     let many = [0x3a, 0].repeat((1 << 20) + 1);
     let error = node.step(Some(2), &many, &mut |_| {}).expect_err("the message should be rejected");

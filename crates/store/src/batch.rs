@@ -55,7 +55,7 @@ impl Batch {
         self
     }
 
-    /// Adds a put in place, for building in a loop.
+    /// Appends a put operation to this batch. Takes `&mut self`, which is convenient in a loop.
     pub fn add_put(
         &mut self,
         family: &'static str,

@@ -137,7 +137,7 @@ impl RotatedFile {
         self.start.saturating_add(self.length)
     }
 
-    /// Returns the offset at which this rotated file's data began in the output file before the rotation.
+    /// Returns the offset that this data had in the output file, before it was rotated out.
     fn offset(&self) -> u64 {
         self.start.saturating_sub(self.collapsed)
     }

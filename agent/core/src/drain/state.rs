@@ -10,7 +10,8 @@ use crate::effect::{Change, ViewChange};
 use crate::output::Output;
 use crate::time::duration;
 
-/// Time that an executor has after the drain's maximum grace period to end its tasks and send their terminal updates.
+/// Extra time for an executor to end its tasks and send their terminal updates. It starts when the drain's maximum
+/// grace period ends.
 const REPORTING_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]

@@ -1,8 +1,9 @@
 //! [`Headroom`]: the resources that a launch may take ahead of the deferred messages.
 //!
 //! The master offers the result of an operation, such as UNRESERVE, before the agent has applied the operation. A crash
-//! or a lost connection can drop the deferred messages at any point. A launch that overtakes them must therefore fit
-//! the agent's resources at each of these points. Otherwise its task could run on resources that remain reserved.
+//! or a lost connection can drop the messages that still wait in the queue. A launch that overtakes the queue must
+//! therefore fit the agent's resources both now and after each queued message. Otherwise its task could run on
+//! resources that remain reserved.
 
 use mezzo_types::Resources;
 
