@@ -80,6 +80,8 @@ impl Framework {
         task: &v1::TaskInfo,
         executor: Option<&v1::ExecutorInfo>,
     ) -> Result<(), AccessDenied> {
+        let of_executor = task.executor.iter().flat_map(|executor| &executor.resources);
+        self.may_use_volumes(acls, task.resources.iter().chain(of_executor))?;
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
@@ -93,6 +95,7 @@ impl Framework {
         acls: &Acls,
         executor: &v1::ExecutorInfo,
     ) -> Result<(), AccessDenied> {
+        self.may_use_volumes(acls, &executor.resources)?;
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
         self.may_run_as(acls, user, executor.container.as_ref())
     }
@@ -111,6 +114,25 @@ impl Framework {
         acls.check(self.acl_principal(), Action::RunTasks, Some(user))
     }
 
+    /// Checks whether the framework may use the persistent volumes among `resources`. As in Mesos, the volumes of `eng`
+    /// are also offered to `eng/web`. A principal that is confined to `eng/web` must not get their data, so it needs the
+    /// permission to subscribe to `eng`, or to create volumes there.
+    fn may_use_volumes<'a>(
+        &self,
+        acls: &Acls,
+        resources: impl IntoIterator<Item = &'a v1::Resource>,
+    ) -> Result<(), AccessDenied> {
+        let principal = self.acl_principal();
+        for role in resources.into_iter().filter_map(volume_role) {
+            if !self.roles().contains(role)
+                && !acls.allow(principal, Action::RegisterFrameworks, Some(role))
+            {
+                acls.check(principal, Action::CreateVolumes, Some(role))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks whether the framework may apply the operation to an agent with the resources `total`.
     pub(crate) fn may_operate(
         &self,
@@ -120,6 +142,12 @@ impl Framework {
     ) -> Result<(), AccessDenied> {
         may_operate(acls, self.acl_principal(), operation, total)
     }
+}
+
+/// Returns the role of a persistent volume, or `None` for any other resource.
+fn volume_role(resource: &v1::Resource) -> Option<&str> {
+    resource.disk.as_ref()?.persistence.as_ref()?;
+    Some(resource.reservations.last().map_or(resource.role(), |top| top.role()))
 }
 
 /// Checks whether `principal` may subscribe a framework to the roles.

@@ -336,6 +336,46 @@ fn volume(role: &str, creator: &str) -> Resources {
     Resources::from_proto(&volumes).expect("valid")
 }
 
+/// The attack: a principal that is confined to `web/test` launches a task with a volume of `web`.
+#[test]
+fn volume_of_parent_role_needs_permission_for_that_role() {
+    let acls = r#"{"permissive": false,
+        "register_frameworks": [{"principals": {"type": "ANY"}, "roles": {"values": ["web/test"]}},
+                                {"principals": {"values": ["ann"]}, "roles": {"values": ["web"]}}],
+        "create_volumes": [{"principals": {"values": ["bob"]}, "roles": {"values": ["web"]}}],
+        "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}]}"#;
+    for (principal, is_allowed) in [("ann", true), ("bob", true), ("eve", false)] {
+        let mut cluster = cluster();
+        cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
+        let (_, agent) = cluster.agent("cpus:4;mem:1024;disk(web):9");
+        let create = v1::offer::operation::Create { volumes: volume("web", "bob").to_proto() };
+        cluster.input(Input::Operate {
+            request: RequestId(1),
+            principal: Some("bob".to_owned()),
+            agent: agent.as_str().into(),
+            operation: Box::new(v1::offer::Operation {
+                r#type: Some(v1::offer::operation::Type::Create as i32),
+                create: Some(create.into()),
+                ..Default::default()
+            }),
+        });
+        #[expect(deprecated, reason = "the field of frameworks with one role")]
+        let info = v1::FrameworkInfo { role: Some("web/test".to_owned()), ..framework_info(true) };
+        let stream = cluster.subscribe_as(Some(principal), info);
+        let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+        cluster.advance(Duration::from_secs(1));
+        let offer = cluster.take_offers(stream).remove(0);
+        assert!(offer.resources.iter().any(|resource| resource.disk.is_some()));
+
+        let resources = offer.resources.clone();
+        let with_volume = v1::TaskInfo { resources, ..task("t", &agent, "cpus:1") };
+        cluster.launch(stream, &id, &[&offer], vec![with_volume]);
+        let reasons = Vec::from_iter(cluster.take_statuses(stream).iter().map(|of| of.reason()));
+        let expected = if is_allowed { vec![] } else { vec![Reason::TaskUnauthorized] };
+        assert_eq!(reasons, expected, "{principal}");
+    }
+}
+
 #[test]
 fn authorizes_destroy_by_actual_creator() {
     // The request names ann as the creator of the volume, although bob created it.
