@@ -106,6 +106,11 @@ impl Resources {
         }
     }
 
+    /// Returns the entry that [is like](Resource::is_alike) `resource`.
+    pub fn find_alike(&self, resource: &Resource) -> Option<&Resource> {
+        self.position(resource).ok().map(|at| &self.list()[at].resource)
+    }
+
     /// Adds one resource. Does nothing if the resource is empty.
     pub fn insert(&mut self, resource: Resource) {
         self.insert_copies(resource, 1);

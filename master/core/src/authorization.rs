@@ -73,15 +73,17 @@ impl Framework {
         may_subscribe(acls, self.acl_principal(), roles)
     }
 
-    /// Checks whether the framework may launch the task. `executor` is the executor of its task group, if any.
+    /// Checks whether the framework may launch the task on an agent with the resources `total`. `executor` is the
+    /// executor of its task group, if any.
     pub(crate) fn may_run(
         &self,
         acls: &Acls,
         task: &v1::TaskInfo,
         executor: Option<&v1::ExecutorInfo>,
+        total: &Resources,
     ) -> Result<(), AccessDenied> {
         let of_executor = task.executor.iter().flat_map(|executor| &executor.resources);
-        self.may_use_volumes(acls, task.resources.iter().chain(of_executor))?;
+        self.may_use_volumes(acls, task.resources.iter().chain(of_executor), total)?;
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
@@ -94,8 +96,9 @@ impl Framework {
         &self,
         acls: &Acls,
         executor: &v1::ExecutorInfo,
+        total: &Resources,
     ) -> Result<(), AccessDenied> {
-        self.may_use_volumes(acls, &executor.resources)?;
+        self.may_use_volumes(acls, &executor.resources, total)?;
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
         self.may_run_as(acls, user, executor.container.as_ref())
     }
@@ -116,18 +119,20 @@ impl Framework {
 
     /// Checks whether the framework may use the persistent volumes among `resources`. As in Mesos, the volumes of `eng`
     /// are also offered to `eng/web`. A principal that is confined to `eng/web` must not get their data, so it needs the
-    /// permission to subscribe to `eng`, or to create volumes there.
+    /// permission to subscribe to `eng`, unless it created the volume.
     fn may_use_volumes<'a>(
         &self,
         acls: &Acls,
         resources: impl IntoIterator<Item = &'a v1::Resource>,
+        total: &Resources,
     ) -> Result<(), AccessDenied> {
         let principal = self.acl_principal();
-        for role in resources.into_iter().filter_map(volume_role) {
-            if !self.roles().contains(role)
-                && !acls.allow(principal, Action::RegisterFrameworks, Some(role))
+        for resource in resources {
+            if let Some(role) = volume_role(resource)
+                && !self.roles().contains(role)
+                && !is_creator(principal, resource, total)
             {
-                acls.check(principal, Action::CreateVolumes, Some(role))?;
+                acls.check(principal, Action::RegisterFrameworks, Some(role))?;
             }
         }
         Ok(())
@@ -148,6 +153,15 @@ impl Framework {
 fn volume_role(resource: &v1::Resource) -> Option<&str> {
     resource.disk.as_ref()?.persistence.as_ref()?;
     Some(resource.reservations.last().map_or(resource.role(), |top| top.role()))
+}
+
+/// Returns whether `principal` created `volume`. Reads the creator from `total`, the agent's resources, because the
+/// request could name a false creator.
+fn is_creator(principal: Option<&str>, volume: &v1::Resource, total: &Resources) -> bool {
+    let Ok(volume) = Resource::from_proto(volume) else { return false };
+    let known = total.find_alike(&Resource { allocation_role: None, ..volume });
+    let persistence = known.and_then(|known| known.disk.as_ref()?.persistence.as_ref());
+    persistence.is_some_and(|persistence| persistence.principal.as_deref() == principal)
 }
 
 /// Checks whether `principal` may subscribe a framework to the roles.

@@ -336,13 +336,14 @@ fn volume(role: &str, creator: &str) -> Resources {
     Resources::from_proto(&volumes).expect("valid")
 }
 
-/// The attack: a principal that is confined to `web/test` launches a task with a volume of `web`.
+/// The attack: a principal that is confined to `web/test` launches a task with a volume of `web`, and names itself as
+/// the volume's creator. The permission to create volumes must not give access to existing data.
 #[test]
 fn volume_of_parent_role_needs_permission_for_that_role() {
     let acls = r#"{"permissive": false,
         "register_frameworks": [{"principals": {"type": "ANY"}, "roles": {"values": ["web/test"]}},
                                 {"principals": {"values": ["ann"]}, "roles": {"values": ["web"]}}],
-        "create_volumes": [{"principals": {"values": ["bob"]}, "roles": {"values": ["web"]}}],
+        "create_volumes": [{"principals": {"type": "ANY"}, "roles": {"type": "ANY"}}],
         "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}]}"#;
     for (principal, is_allowed) in [("ann", true), ("bob", true), ("eve", false)] {
         let mut cluster = cluster();
@@ -367,7 +368,12 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
         let offer = cluster.take_offers(stream).remove(0);
         assert!(offer.resources.iter().any(|resource| resource.disk.is_some()));
 
-        let resources = offer.resources.clone();
+        let mut resources = offer.resources.clone();
+        for persistence in
+            resources.iter_mut().filter_map(|of| of.disk.as_mut()?.persistence.as_mut())
+        {
+            persistence.principal = Some(principal.to_owned());
+        }
         let with_volume = v1::TaskInfo { resources, ..task("t", &agent, "cpus:1") };
         cluster.launch(stream, &id, &[&offer], vec![with_volume]);
         let reasons = Vec::from_iter(cluster.take_statuses(stream).iter().map(|of| of.reason()));

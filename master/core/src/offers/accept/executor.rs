@@ -78,8 +78,9 @@ impl Master {
         let executor = group.executor;
         let tasks = group.task_group.tasks;
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
-        let may_start = framework.may_start(&self.acls, &executor);
-        let may_run = |task| framework.may_run(&self.acls, task, Some(&executor));
+        let Some(agent) = self.agents.get(&transaction.agent) else { return };
+        let may_start = framework.may_start(&self.acls, &executor, agent.total());
+        let may_run = |task| framework.may_run(&self.acls, task, Some(&executor), agent.total());
         // Check the sizes first, because authorization parses the executor's container once for each task.
         let measured = measure_group(transaction, &tasks, &bytes, &executor);
         let allowed = match &measured {

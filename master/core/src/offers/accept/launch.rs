@@ -26,7 +26,8 @@ impl Master {
         bytes: Option<Bytes>,
     ) {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
-        if let Err(denied) = framework.may_run(&self.acls, &task, None) {
+        let Some(agent) = self.agents.get(&transaction.agent) else { return };
+        if let Err(denied) = framework.may_run(&self.acls, &task, None, agent.total()) {
             let (reason, message) = (Reason::TaskUnauthorized, denied.to_string());
             let (framework, agent) = (&transaction.framework, &transaction.agent);
             return self.task_error(now, framework, &task.task_id, agent, reason, &message);
