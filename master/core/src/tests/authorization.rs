@@ -356,7 +356,7 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
             agent: agent.as_str().into(),
             operation: Box::new(v1::offer::Operation {
                 r#type: Some(v1::offer::operation::Type::Create as i32),
-                create: Some(create.into()),
+                create: Some(create),
                 ..Default::default()
             }),
         });

@@ -70,10 +70,8 @@ fn assert_fully_listed(register: &Register, victim: &v1::TaskInfo) {
 }
 
 fn container_status(root: &ContainerId, parents: usize) -> Option<v1::ContainerStatus> {
-    let child = |parent: Option<v1::ContainerId>| {
-        Some(v1::ContainerId { value: "x".into(), parent: parent.map(Box::new) })
-    };
-    let container_id = (0..parents).fold(Some(root.to_proto()), |parent, _| child(parent));
+    let child = |parent| v1::ContainerId { value: "x".into(), parent: Some(Box::new(parent)) };
+    let container_id = Some((0..parents).fold(root.to_proto(), |parent, _| child(parent)));
     Some(v1::ContainerStatus { container_id, ..v1::ContainerStatus::default() })
 }
 
