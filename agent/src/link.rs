@@ -1,6 +1,6 @@
 //! The stream to the leading master. Whenever it ends, the agent finds the leader and reconnects.
 
-mod dial;
+pub(crate) mod dial;
 pub(crate) mod local_masters;
 mod outgoing;
 

@@ -11,7 +11,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
+
+use crate::link::dial::dial_address;
 
 /// Maximum number of connections waiting to be accepted. The kernel caps the value at `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
@@ -49,18 +51,32 @@ fn bind(address: SocketAddr, reuse_port: bool) -> io::Result<TcpSocket> {
 }
 
 async fn refuses_connections(address: SocketAddr) -> bool {
-    let probe = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
-    matches!(probe, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+    // A plain `connect` would fail while a task holds all ephemeral ports, and the agent could then not start.
+    let probe = dial_address(&address.to_string(), PROBE_TIMEOUT).await;
+    probe.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::link::dial::tests::without_ephemeral_ports;
 
     #[tokio::test]
     async fn second_agent_cannot_share_the_port() {
         let (listener, _reservation) = listen(([127, 0, 0, 1], 0).into()).await.expect("listens");
         let address = listener.local_addr().expect("an address");
         assert_eq!(listen(address).await.expect_err("in use").kind(), ErrorKind::AddrInUse);
+    }
+
+    /// The attack: a task takes all ephemeral ports, so that a restarted agent cannot probe its own port.
+    #[test]
+    fn agent_restarts_while_a_task_holds_all_ephemeral_ports() {
+        without_ephemeral_ports(async {
+            let address = ([127, 0, 0, 1], 5051).into();
+            let (listener, _reservation) = listen(address).await.expect("listens");
+            assert_eq!(listen(address).await.expect_err("in use").kind(), ErrorKind::AddrInUse);
+            drop(listener);
+            listen(address).await.expect("listens again");
+        });
     }
 }
