@@ -3,6 +3,7 @@
 //! One task owns the core. Each round handles a bounded number of inputs, drains the core's effects, writes all records
 //! as one batch, and carries out the effects that are not waiting for a write.
 
+mod ephemeral_ports;
 pub(crate) mod executors;
 mod outbox;
 pub(crate) mod port_load;
@@ -271,10 +272,14 @@ impl EventLoop {
     }
 
     fn timeout(&mut self) {
-        if self.agent.port_load.check_overload() {
-            self.input(Input::PortOverloaded);
-        }
         let now = self.agent.clock.now();
+        let load = &mut self.agent.port_load;
+        // Probing the ephemeral ports takes hundreds of system calls, so skip it unless an executor's fate depends on it.
+        if load.check_overload()
+            || self.agent.core.has_overdue_executor(now) && load.lacks_ephemeral_ports()
+        {
+            self.agent.core.handle(now, Input::PortOverloaded);
+        }
         self.agent.core.handle_timeout(now);
     }
 

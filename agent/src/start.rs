@@ -2,7 +2,7 @@
 //! port) → [`AgentWithContainers`] (containerizer and recovered containers) → [`RecoveredAgent`] (the core) → serving.
 
 pub(crate) mod machine;
-mod offered_ports;
+pub(crate) mod offered_ports;
 mod port;
 pub(crate) mod privileges;
 
@@ -110,6 +110,8 @@ pub enum AgentError {
     Unguarded(String),
     #[error("could not apply --ports-policy=enforce")]
     OfferedPorts(#[source] OfferedPortsError),
+    #[error("could not determine the ephemeral ports")]
+    EphemeralPorts(#[source] OfferedPortsError),
     #[error(
         "could not listen on {address}: another program uses it, such as another agent; find it with `ss -ltnp`, \
          or choose another --port"
@@ -422,7 +424,8 @@ impl RecoveredAgent {
         let connections = connection_limit_for(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
         let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
-        let port_load = PortLoad::new(&listener, limiter.clone())
+        let ephemeral_ports = offered_ports::ephemeral().map_err(AgentError::EphemeralPorts)?;
+        let port_load = PortLoad::new(&listener, limiter.clone(), ephemeral_ports)
             .map_err(|source| AgentError::Listen { address, source })?;
         metrics::register_port(&metrics, limiter.clone());
         metrics::register_device_guard(&metrics, containers.clone());

@@ -119,6 +119,11 @@ impl Core {
         self.forward_updates();
     }
 
+    /// Returns whether [`Self::handle_timeout`] would find an executor whose deadline has passed.
+    pub fn has_overdue_executor(&self, now: Now) -> bool {
+        self.executors.next_deadline().is_some_and(|due_ns| now.reached(due_ns))
+    }
+
     /// Returns the monotonic time, in nanoseconds, at which to call [`Self::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<u64> {
         earliest([self.next_deadline(), self.updates.next_retry(), self.operations.next_retry()])

@@ -55,8 +55,9 @@ pub enum Input {
     DiskSpace {
         shortage: Option<String>,
     },
-    /// The agent's port has turned away or delayed connections, so executors may have been unable to subscribe. The
-    /// shell reports an overload before it calls [`Core::handle_timeout`](crate::Core::handle_timeout).
+    /// The agent's port has turned away or delayed connections, or ephemeral ports are scarce, so executors may have
+    /// been unable to subscribe. The shell reports an overload before it calls
+    /// [`Core::handle_timeout`](crate::Core::handle_timeout).
     PortOverloaded,
     /// Leaves the cluster permanently: the agent unregisters and ends every task.
     Leave,

@@ -1,4 +1,5 @@
-//! Detects that the agent's port is overloaded, which can keep executors from subscribing.
+//! Detects that the agent's port is overloaded or that ephemeral ports are scarce. Both can keep executors from
+//! subscribing.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -7,22 +8,30 @@ use mezzo_agent_sys::listen_queue;
 use mezzo_http_server::ConnectionLimiter;
 use tokio::net::TcpListener;
 
+use super::ephemeral_ports;
+
 /// Length of the listen queue that counts as an overload. The queue is almost empty while the agent keeps up, and a
 /// long queue delays new connections even if it never overflows.
 const LONG_QUEUE: u32 = 64;
 
-/// Observes the listen queue and the connection limiter of the agent's port.
+/// Observes the listen queue and the connection limiter of the agent's port, and the ports that its clients need.
 #[derive(Debug)]
 pub(crate) struct PortLoad {
     listener: OwnedFd,
     limiter: ConnectionLimiter,
+    ephemeral_ports: Vec<u16>,
     /// Total of dropped packets and of refused and evicted connections at the previous check.
     losses: u64,
 }
 
 impl PortLoad {
-    pub(crate) fn new(listener: &TcpListener, limiter: ConnectionLimiter) -> io::Result<Self> {
-        Ok(PortLoad { listener: listener.as_fd().try_clone_to_owned()?, limiter, losses: 0 })
+    pub(crate) fn new(
+        listener: &TcpListener,
+        limiter: ConnectionLimiter,
+        ephemeral_ports: Vec<u16>,
+    ) -> io::Result<Self> {
+        let listener = listener.as_fd().try_clone_to_owned()?;
+        Ok(PortLoad { listener, limiter, ephemeral_ports, losses: 0 })
     }
 
     /// Returns whether the port has turned away a connection since the previous call, or has a long queue now.
@@ -32,16 +41,24 @@ impl PortLoad {
         let losses = u64::from(queue.dropped) + self.limiter.refused() + self.limiter.displaced();
         std::mem::replace(&mut self.losses, losses) != losses || queue.waiting >= LONG_QUEUE
     }
+
+    /// Returns whether nearly all ephemeral ports are in use.
+    pub(super) fn lacks_ephemeral_ports(&self) -> bool {
+        ephemeral_ports::are_scarce(&self.ephemeral_ports)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::TcpStream;
     use std::time::Duration;
+    use std::{fs, thread};
 
+    use nix::sched::{CloneFlags, unshare};
     use tokio::net::TcpSocket;
 
     use super::*;
+    use crate::start::offered_ports;
 
     /// Opens a port that never accepts connections, and connects to it until it is overloaded, at most `attempts`
     /// times.
@@ -50,7 +67,8 @@ mod tests {
         socket.bind(([127, 0, 0, 1], 0).into()).expect("binds");
         let listener = socket.listen(backlog).expect("listens");
         let address = listener.local_addr().expect("an address");
-        let mut load = PortLoad::new(&listener, ConnectionLimiter::new(1, false)).expect("a copy");
+        let limiter = ConnectionLimiter::new(1, false);
+        let mut load = PortLoad::new(&listener, limiter, Vec::new()).expect("a copy");
         assert!(!load.check_overload());
         let overloaded = (0..attempts).any(|_| {
             // A connection stays in the accept queue even if it is closed. Once the queue is full, connecting times out.
@@ -69,5 +87,28 @@ mod tests {
     #[tokio::test]
     async fn reports_long_listen_queue_while_it_lasts() {
         assert!(flood(4 * LONG_QUEUE, 2 * LONG_QUEUE).check_overload());
+    }
+
+    /// Runs in a network namespace with 64 ephemeral ports. The reserved ports stay free, but clients cannot use them.
+    #[test]
+    fn reports_that_a_task_holds_nearly_all_ephemeral_ports() {
+        let attack = || {
+            unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace; this test needs root");
+            fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40127").unwrap();
+            fs::write("/proc/sys/net/ipv4/ip_local_reserved_ports", "40064-40127").unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.unwrap();
+            let listener = runtime.block_on(TcpListener::bind("0.0.0.0:5051")).unwrap();
+            let ports = offered_ports::ephemeral().unwrap();
+            let load = PortLoad::new(&listener, ConnectionLimiter::new(1, false), ports).unwrap();
+            let take = |port: u16| std::net::TcpListener::bind(("0.0.0.0", port)).unwrap();
+
+            let _first_half = Vec::from_iter((40000..40032).map(take));
+            assert!(!load.lacks_ephemeral_ports());
+            // Port 40063 stays free for the agent's probe.
+            let _rest = Vec::from_iter((40032..40063).map(take));
+            assert!(load.lacks_ephemeral_ports());
+        };
+        thread::spawn(attack).join().unwrap();
     }
 }

@@ -40,6 +40,13 @@ pub(super) fn to_enforce(
     Ok(offered.values().map_while(|port| u16::try_from(port).ok()).collect())
 }
 
+/// Returns the ports that the kernel can choose for outgoing connections.
+pub(crate) fn ephemeral() -> Result<Vec<u16>, OfferedPortsError> {
+    let mut ports = read(LOCAL_RANGE)?;
+    ports.subtract(&read(RESERVED)?);
+    Ok(ports.values().map_while(|port| u16::try_from(port).ok()).collect())
+}
+
 fn refuse_ephemeral(
     offered: &Ranges,
     local_range: &Ranges,
