@@ -172,7 +172,7 @@ mod tests {
         assert!(poll!(room).is_ready());
     }
 
-    /// If reading stayed paused, the agent would never notice that the connection has ended.
+    /// The agent would never notice the end of the connection if reading stayed paused.
     #[tokio::test]
     async fn closed_connection_resumes_reading() {
         let (handle, outgoing, back_pressure) = queue(oneshot::channel().0);
