@@ -1,12 +1,15 @@
 //! A short summary of the failed tests, printed at the end of a long `cargo test` log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 /// Maximum length of a message in the summary. The log has the full message.
 const MESSAGE_BYTES: usize = 240;
+/// Number of lines from stderr that explain a crash: the binary's last words, and three lines from cargo.
+const ERROR_LINES: usize = 8;
 
-/// Failed tests with the location and first line of each panic, parsed from libtest's output.
+/// Failed tests with the location and first line of each panic, parsed from libtest's output. Also lists the test
+/// binaries that crashed, because libtest then names no test.
 #[derive(Default)]
 pub struct Failures {
     tests: BTreeMap<String, Vec<String>>,
@@ -14,6 +17,9 @@ pub struct Failures {
     current: Option<String>,
     /// True if the previous line was a panic location, so that the next line is the message.
     at_message: bool,
+    last_errors: VecDeque<String>,
+    /// The last lines on stderr at each crash.
+    crashes: Vec<String>,
 }
 
 impl Failures {
@@ -43,17 +49,40 @@ impl Failures {
         self.at_message = false;
     }
 
-    /// Returns whether the output showed no failed test.
+    /// Reads one line of stderr.
+    pub fn parse_error_line(&mut self, line: &str) {
+        let line = line.trim();
+        if line.is_empty() {
+            return;
+        }
+        if self.last_errors.len() == ERROR_LINES {
+            self.last_errors.pop_front();
+        }
+        self.last_errors.push_back(line.chars().take(MESSAGE_BYTES).collect());
+        if line.starts_with("process didn't exit successfully") {
+            self.crashes.push(self.last_errors());
+        }
+    }
+
+    /// Returns the last lines of stderr, each indented on a new line.
+    pub fn last_errors(&self) -> String {
+        self.last_errors.iter().flat_map(|line| ["\n    ", line]).collect()
+    }
+
+    /// Returns whether the output showed no failed test and no crash.
     pub fn is_empty(&self) -> bool {
-        self.tests.is_empty()
+        self.tests.is_empty() && self.crashes.is_empty()
     }
 }
 
 impl fmt::Display for Failures {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(to, "{} failed", self.tests.len())?;
+        write!(to, "{} failed", self.tests.len() + self.crashes.len())?;
         for (test, panics) in &self.tests {
             write!(to, "\n  {test}: {}", panics.join(" "))?;
+        }
+        for crash in &self.crashes {
+            write!(to, "\n  a test binary crashed:{crash}")?;
         }
         Ok(())
     }
@@ -62,6 +91,22 @@ impl fmt::Display for Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lists_crashed_binary_with_its_last_words() {
+        let errors = "\
+fatal runtime error: stack overflow
+error: test failed, to rerun pass `-p a --lib`
+
+Caused by:
+  process didn't exit successfully: `a-1234` (signal: 6, SIGABRT: process abort signal)
+     Running unittests src/lib.rs (b-5678)";
+        let mut failures = Failures::default();
+        errors.lines().for_each(|line| failures.parse_error_line(line));
+        let summary = failures.to_string();
+        assert!(summary.starts_with("1 failed\n  a test binary crashed:\n    fatal"), "{summary}");
+        assert!(summary.ends_with("SIGABRT: process abort signal)"), "{summary}");
+    }
 
     #[test]
     fn lists_failed_tests_with_panic_messages() {

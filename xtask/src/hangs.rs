@@ -1,10 +1,10 @@
 //! Detects test binaries that hang, kills their process trees and names the tests.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
@@ -29,30 +29,41 @@ pub fn run_tests(command: Command) -> Result<()> {
 
 enum Event {
     Line(String),
+    ErrorLine(String),
     End(std::io::Result<ExitStatus>),
 }
 
 fn run(mut command: Command, silence: Duration) -> Result<()> {
     let shown = show(&command);
     println!("$ {shown}");
-    let mut cargo = command.stdout(Stdio::piped()).spawn().context("cannot start cargo")?;
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut cargo = command.spawn().context("cannot start cargo")?;
     let pid = i32::try_from(cargo.id())?;
     let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
+    let stderr = cargo.stderr.take().context("cargo's errors are not piped")?;
     let (sender, events) = mpsc::channel();
-    let sender_end = sender.clone();
-    std::thread::spawn(move || forward(BufReader::new(stdout), &sender));
+    let (sender_errors, sender_end) = (sender.clone(), sender.clone());
+    std::thread::spawn(move || forward(stdout, std::io::stdout(), &sender, Event::Line));
+    std::thread::spawn(move || {
+        forward(stderr, std::io::stderr(), &sender_errors, Event::ErrorLine)
+    });
     // Ignore a send error: it means that this function has already returned and no longer needs the exit status.
     std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
     let (mut slow, mut hung) = (SlowTests::default(), Vec::new());
     let mut failures = Failures::default();
+    let mut deadline = Instant::now() + silence;
     let status = loop {
-        match events.recv_timeout(silence) {
+        match events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(Event::Line(line)) => {
+                deadline = Instant::now() + silence;
                 slow.parse_line(&line);
                 failures.parse_line(&line);
             }
+            // Output on stderr shows no progress, because the daemons of a hanging test may keep logging.
+            Ok(Event::ErrorLine(line)) => failures.parse_error_line(&line),
             Ok(Event::End(status)) => break status?,
             Err(_) => {
+                deadline = Instant::now() + silence;
                 hung.extend(std::mem::take(&mut slow.tests));
                 eprintln!(
                     "error: no output for {} s; these tests hang: {hung:?}",
@@ -63,9 +74,12 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
         }
     };
     // Read the remaining output with a timeout: a leaked process may keep the pipe open forever.
-    while let Ok(event) = events.recv_timeout(DRAIN_TIMEOUT) {
-        if let Event::Line(line) = event {
-            failures.parse_line(&line);
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    while let Ok(event) = events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        match event {
+            Event::Line(line) => failures.parse_line(&line),
+            Event::ErrorLine(line) => failures.parse_error_line(&line),
+            Event::End(_) => {}
         }
     }
     if !hung.is_empty() {
@@ -75,18 +89,23 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
         bail!("{failures}");
     }
     if !status.success() {
-        bail!("`{shown}` ended with {status}");
+        bail!("`{shown}` ended with {status}:{}", failures.last_errors());
     }
     Ok(())
 }
 
-/// Copies each line to stdout, even if it is not UTF-8, and sends it to the channel.
-fn forward(mut from: impl BufRead, sender: &mpsc::Sender<Event>) {
-    let mut line = Vec::new();
+/// Copies each line to `to`, even if it is not UTF-8, and sends it to the channel.
+fn forward(
+    from: impl Read,
+    mut to: impl Write,
+    sender: &mpsc::Sender<Event>,
+    event: fn(String) -> Event,
+) {
+    let (mut from, mut line) = (BufReader::new(from), Vec::new());
     while from.read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
-        // Keep going if stdout is closed: the exit status still reports the result.
-        let _ = std::io::stdout().write_all(&line);
-        let _ = sender.send(Event::Line(String::from_utf8_lossy(&line).into_owned()));
+        // Keep going if the output is closed: the exit status still reports the result.
+        let _ = to.write_all(&line);
+        let _ = sender.send(event(String::from_utf8_lossy(&line).into_owned()));
         line.clear();
     }
 }
@@ -162,8 +181,9 @@ mod tests {
     fn accepts_binary_output_and_reports_exit_status() {
         run(script(r"printf '\377\n'; echo more; sleep 3 &"), SILENCE)
             .expect("the command should succeed");
-        let error = run(script("exit 3"), SILENCE).expect_err("the failure should be reported");
-        assert!(error.to_string().contains("exit status: 3"), "{error}");
+        let error = run(script("echo cause >&2; exit 3"), SILENCE)
+            .expect_err("the failure should be reported");
+        assert!(error.to_string().ends_with("exit status: 3:\n    cause"), "{error}");
     }
 
     #[test]
