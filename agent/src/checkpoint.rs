@@ -104,6 +104,18 @@ pub(crate) struct CheckpointStore {
 impl CheckpointStore {
     /// Opens the store in `<work_dir>/meta`. Blocks while the store replays its write-ahead log.
     pub(crate) fn open(work_dir: &Path) -> Result<Self, CheckpointError> {
+        Self::open_with(work_dir, |path| Store::open(path, &layout()))
+    }
+
+    /// Like [`Self::open`], but also succeeds on a full disk. The agent must run to kill the task that fills the disk.
+    pub(crate) fn open_or_wait_for_space(work_dir: &Path) -> Result<Self, CheckpointError> {
+        Self::open_with(work_dir, |path| Store::open_or_wait_for_space(path, &layout()))
+    }
+
+    fn open_with(
+        work_dir: &Path,
+        open: impl FnOnce(&Path) -> Result<Store, OpenError>,
+    ) -> Result<Self, CheckpointError> {
         let path = store_path(work_dir);
         if work_dir.join("store/CURRENT").exists() {
             return Err(CheckpointError::OfAMaster(work_dir.to_owned()));
@@ -111,8 +123,7 @@ impl CheckpointStore {
         if !path.exists() && holds_sandboxes(work_dir) {
             return Err(CheckpointError::Missing { path, work_dir: work_dir.to_owned() });
         }
-        let store = Store::open(&path, &layout())
-            .map_err(|source| CheckpointError::Open { path, source })?;
+        let store = open(&path).map_err(|source| CheckpointError::Open { path, source })?;
         Ok(CheckpointStore { store })
     }
 

@@ -1,17 +1,18 @@
 //! The agent's event loop: feeds inputs to the core and carries out its effects.
 //!
 //! One task owns the core. Each round handles a bounded number of inputs, drains the core's effects, writes all records
-//! as one batch, and carries out the effects that are not waiting for a write.
+//! as one batch, and carries out the effects that are not waiting for a write. While the store is busy with a batch,
+//! the records of all later rounds are merged into the next batch.
 
 mod ephemeral_ports;
 pub(crate) mod executors;
+mod full_disk;
 mod outbox;
 pub(crate) mod port_load;
 mod volume_creator;
 pub(crate) mod volume_queue;
 pub(crate) mod waiting_memory;
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use mezzo_access::{AgentKey, OwnAgentKey};
@@ -21,13 +22,14 @@ use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_core::{Change, Core, Effect, Input, LinkId, Statistics, ViewChange};
 use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent};
 use mezzo_proto::storage::v1::ContainerRecord;
-use mezzo_store::{Batch, Progress, WriteError};
+use mezzo_store::{Batch, MergedBatch, Progress, WriteError};
 use mezzo_telemetry::Heartbeat;
 use mezzo_types::{ContainerId, Position, Resources, Uuid16};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::{self, CheckpointStore};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
+use crate::event_loop::full_disk::{FullDisk, Verdict};
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
 use crate::event_loop::volume_creator::{CREATION_TIMEOUT, VolumeCreator};
@@ -120,19 +122,27 @@ struct SyncProgress {
     failed: Option<WriteError>,
 }
 
+/// Checkpoint changes that the store has not received yet.
+#[derive(Debug, Default)]
+struct UnwrittenChanges {
+    changes: MergedBatch,
+    /// True if a change must be synced to disk.
+    sync: bool,
+}
+
 struct EventLoop {
     agent: Agent,
     outbox: Outbox<Action>,
     /// Position of the latest checkpoint write, which equals the number of `Persist` effects so far.
     position: Position,
+    unwritten: Option<UnwrittenChanges>,
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     volume_creator: VolumeCreator,
     synced: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     short: bool,
-    /// True if a kill (a `Signal` or `Destroy` effect) may be waiting in the outbox for a checkpoint write.
-    has_waiting_kills: bool,
+    full_disk: FullDisk,
     left: Option<Option<String>>,
     /// True if an effect completed synchronously and its result was passed to the core. The core must then be polled
     /// for effects again.
@@ -156,17 +166,19 @@ impl Agent {
             agent: self,
             outbox: Outbox::default(),
             position: Position::NONE,
+            unwritten: None,
             link: None,
             executors: Executors::new(),
             volume_creator: VolumeCreator::default(),
             received_bytes: 0,
             synced,
             short: false,
-            has_waiting_kills: false,
+            full_disk: FullDisk::default(),
             left: None,
             again: false,
             message_at: Instant::now(),
         };
+        running.watch_full_store()?;
         tokio::pin!(shutdown);
         let mut asked = false;
         loop {
@@ -205,7 +217,7 @@ impl Agent {
                 order = &mut shutdown, if !asked => {
                     asked = true;
                     match order {
-                        Shutdown::Stop => return Ok(Outcome::Stopped),
+                        Shutdown::Stop => return running.write().map(|()| Outcome::Stopped),
                         Shutdown::Leave => running.input(Input::Leave),
                         Shutdown::EndTasksAndLeave => running.input(Input::EndTasksAndLeave),
                     }
@@ -384,15 +396,19 @@ impl EventLoop {
                         let container = spec.container_id.clone();
                         self.agent.launch_times.begin(container, self.message_at);
                     }
-                    self.has_waiting_kills |=
-                        matches!(effect, Effect::Signal { .. } | Effect::Destroy { .. });
                     let after = required_position(&effect);
                     self.outbox.push(after, Action::Effect(Box::new(effect)));
                 }
             }
         }
         if self.position > before {
-            self.write(batch, sync)?;
+            let unwritten = self.unwritten.get_or_insert_default();
+            unwritten.changes.append(batch);
+            unwritten.sync |= sync;
+        }
+        // Give the store one batch at a time. Its queue is bounded, and a framework can cause writes at any rate.
+        if !self.outbox.is_writing() {
+            self.write()?;
         }
         let core = &self.agent.core;
         self.agent.statistics.send_if_modified(|known| {
@@ -407,37 +423,39 @@ impl EventLoop {
                 self.carry_out(action);
             }
         }
-        self.has_waiting_kills &= !self.outbox.is_empty();
-        if self.has_waiting_kills
-            && self.agent.records.shortage().is_some_and(|shortage| shortage.full)
-        {
-            self.kill_without_records();
+        if !self.outbox.is_empty() && self.agent.records.store().is_full() {
+            self.bypass_full_disk();
         }
         // Start the volume removals only now, so that all DESTROY operations of this round share their disk syncs.
         self.agent.volumes.start_removals();
         Ok(())
     }
 
-    /// Kills tasks without waiting for the checkpoint writes that record the kills. This is for a full disk, which
-    /// blocks those writes. Otherwise a task that fills the disk could never be killed, and its sandbox never removed.
-    /// If the agent crashes before the writes finish, it later reports such a task as failed instead of killed.
-    fn kill_without_records(&mut self) {
-        self.has_waiting_kills = false;
-        let mut not_launched = BTreeSet::new();
-        let kills = self.outbox.release_early(|action| match action {
-            Action::Effect(effect) => match &**effect {
-                Effect::Launch { spec, .. } => {
-                    not_launched.insert(spec.container_id.clone());
-                    false
-                }
-                Effect::Signal { container, .. } | Effect::Destroy { container, .. } => {
-                    !not_launched.contains(container)
-                }
-                _ => false,
-            },
-            Action::Forget(_) => false,
+    /// Carries out the waiting actions that must not depend on free disk space; see [`full_disk`].
+    fn bypass_full_disk(&mut self) {
+        if !self.outbox.has_reviewed() {
+            self.full_disk = FullDisk::default();
+        }
+        let mut urgent = Vec::new();
+        self.outbox.review(|action| match self.full_disk.decide(action) {
+            Verdict::Wait(action) => Some(action),
+            Verdict::Now(action) => {
+                urgent.push(action);
+                None
+            }
+            Verdict::Discard => None,
         });
-        kills.into_iter().for_each(|kill| self.carry_out(kill));
+        urgent.into_iter().for_each(|action| self.carry_out(action));
+    }
+
+    /// Queues an empty write if the store was opened on a full disk. The write fails once the store can be reopened,
+    /// which restarts the agent even if it has nothing else to write.
+    fn watch_full_store(&self) -> Result<(), LoopError> {
+        if self.agent.records.store().is_full() {
+            let done = self.report_write(Position::NONE);
+            self.agent.records.write(Batch::new(), done).map_err(LoopError::Write)?;
+        }
+        Ok(())
     }
 
     fn add_to_batch(&mut self, batch: &mut Batch, mut change: Change) {
@@ -467,16 +485,23 @@ impl EventLoop {
         checkpoint::add(batch, change);
     }
 
-    fn write(&mut self, batch: Batch, sync: bool) -> Result<(), LoopError> {
-        mezzo_fault_points::hit!("agent.records.writing");
-        let position = self.position;
+    /// Returns the callback with which the store reports the write of the batch that ends at `position`.
+    fn report_write(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
         let synced = self.synced.clone();
-        let done = move |outcome| {
+        move |outcome| {
             synced.send_modify(|synced| match outcome {
                 Ok(()) => synced.position = synced.position.max(position),
                 Err(error) => synced.failed = Some(error),
             });
-        };
+        }
+    }
+
+    /// Hands the unwritten changes to the store, if there are any.
+    fn write(&mut self) -> Result<(), LoopError> {
+        let Some(UnwrittenChanges { changes, sync }) = self.unwritten.take() else { return Ok(()) };
+        mezzo_fault_points::hit!("agent.records.writing");
+        let (batch, position) = (changes.into_batch(), self.position);
+        let done = self.report_write(position);
         let records = &self.agent.records;
         let later = if sync {
             records.write_synced(batch, done).map_err(LoopError::Write)?;
@@ -538,6 +563,7 @@ impl EventLoop {
                     custom_executor = matches!(spec.workload, Workload::Executor(_)),
                     "launching a container"
                 );
+                self.full_disk.launched(&spec.container_id);
                 self.agent.containers.launch(*spec);
             }
             Effect::Update { container, of: (framework, executor), resources, grant, .. } => {

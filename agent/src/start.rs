@@ -248,7 +248,8 @@ impl PreparedAgent {
             .map_err(AgentError::Attributes)?;
         check_attribute_sizes(&attributes.to_proto()).map_err(AgentError::AttributeSizes)?;
         // The store's lock keeps a second agent out of this work directory.
-        let records = CheckpointStore::open(&work_dir).map_err(AgentError::Records)?;
+        let records =
+            CheckpointStore::open_or_wait_for_space(&work_dir).map_err(AgentError::Records)?;
         let checkpoint = records.load().map_err(AgentError::Records)?;
         mezzo_fault_points::hit!("agent.start.records_read");
         let info = checkpoint.identity.as_ref().and_then(|identity| identity.info.as_ref());

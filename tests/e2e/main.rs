@@ -7,6 +7,7 @@ mod allocation;
 mod cli;
 mod damaged_disks;
 mod dev;
+mod disk_attacks;
 mod disks;
 mod endpoint_access;
 mod escapes;

@@ -9,16 +9,22 @@ use mezzo_types::Position;
 #[derive(Debug)]
 pub(crate) struct Outbox<E> {
     waiting: VecDeque<(Position, E)>,
+    /// Number of effects at the front of `waiting` that [`Self::review`] has seen.
+    reviewed: usize,
     /// Position (sequence number) of the last checkpoint write that was handed to the store.
     written: Position,
-    /// Batches of checkpoint writes that the store still has to sync, oldest first. Each entry is a pair of write
-    /// positions: the last write before the batch, and the last write in the batch.
-    syncing: VecDeque<(Position, Position)>,
+    /// Position of the last checkpoint write that the store has finished.
+    durable: Position,
 }
 
 impl<E> Default for Outbox<E> {
     fn default() -> Self {
-        Outbox { waiting: VecDeque::new(), written: Position::NONE, syncing: VecDeque::new() }
+        Outbox {
+            waiting: VecDeque::new(),
+            reviewed: 0,
+            written: Position::NONE,
+            durable: Position::NONE,
+        }
     }
 }
 
@@ -27,32 +33,32 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `sync` is true, this
-    /// batch and all later batches count as durable only after [`Self::synced`] reports that this batch is on disk.
-    pub(crate) fn written(&mut self, position: Position, sync: bool) {
-        if sync {
-            self.syncing.push_back((self.written, position));
-        }
+    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `is_pending` is true, the
+    /// batch counts as durable only after [`Self::synced`]. No batch may follow until then.
+    pub(crate) fn written(&mut self, position: Position, is_pending: bool) {
         self.written = position;
-    }
-
-    /// Records that all batches up to `position` are on disk.
-    pub(crate) fn synced(&mut self, position: Position) {
-        while self.syncing.front().is_some_and(|(_, last)| *last <= position) {
-            self.syncing.pop_front();
+        if !is_pending {
+            self.durable = position;
         }
     }
 
-    fn durable(&self) -> Position {
-        self.syncing.front().map_or(self.written, |(before, _)| *before)
+    /// Records that all batches up to `position` are durable.
+    pub(crate) fn synced(&mut self, position: Position) {
+        self.durable = self.durable.max(position);
+    }
+
+    /// Returns whether the store has not finished the last batch.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.durable < self.written
     }
 
     /// Removes and returns the next effect if the write that it depends on is durable.
     pub(crate) fn release(&mut self) -> Option<E> {
         let (after, _) = self.waiting.front()?;
-        if *after > self.durable() {
+        if *after > self.durable {
             return None;
         }
+        self.reviewed = self.reviewed.saturating_sub(1);
         self.waiting.pop_front().map(|(_, effect)| effect)
     }
 
@@ -60,18 +66,18 @@ impl<E> Outbox<E> {
         self.waiting.is_empty()
     }
 
-    /// Removes and returns the effects that `is_urgent` selects, without waiting for their checkpoint writes. Calls
-    /// `is_urgent` for every waiting effect, oldest first.
-    pub(crate) fn release_early(&mut self, mut is_urgent: impl FnMut(&E) -> bool) -> Vec<E> {
-        let mut urgent = Vec::new();
-        for (after, effect) in std::mem::take(&mut self.waiting) {
-            if is_urgent(&effect) {
-                urgent.push(effect);
-            } else {
-                self.waiting.push_back((after, effect));
-            }
-        }
-        urgent
+    /// Returns whether any waiting effect has been through [`Self::review`].
+    pub(crate) fn has_reviewed(&self) -> bool {
+        self.reviewed > 0
+    }
+
+    /// Passes the waiting effects that no earlier call has seen to `keep`, oldest first. The effect that `keep` returns
+    /// goes on waiting in the same place.
+    pub(crate) fn review(&mut self, mut keep: impl FnMut(E) -> Option<E>) {
+        let new = Vec::from_iter(self.waiting.drain(self.reviewed..));
+        let kept = new.into_iter().filter_map(|(after, effect)| Some((after, keep(effect)?)));
+        self.waiting.extend(kept);
+        self.reviewed = self.waiting.len();
     }
 }
 
@@ -97,19 +103,36 @@ mod tests {
     }
 
     #[test]
-    fn unsynced_batch_holds_back_later_effects() {
+    fn pending_batch_holds_back_its_effects() {
         let mut outbox = Outbox::default();
         outbox.written(Position(1), false);
         outbox.written(Position(3), true);
-        outbox.written(Position(4), false);
-        outbox.written(Position(5), true);
-        for (after, name) in [(1, "one"), (2, "two"), (4, "four"), (5, "five")] {
+        for (after, name) in [(1, "one"), (2, "two"), (4, "four")] {
             outbox.push(Position(after), name);
         }
-        assert_eq!(released(&mut outbox), ["one"]);
+        assert_eq!((released(&mut outbox), outbox.is_writing()), (vec!["one"], true));
         outbox.synced(Position(3));
-        assert_eq!(released(&mut outbox), ["two", "four"]);
-        outbox.synced(Position(5));
-        assert_eq!(released(&mut outbox), ["five"]);
+        assert_eq!((released(&mut outbox), outbox.is_writing()), (vec!["two"], false));
+    }
+
+    #[test]
+    fn reviews_each_effect_once() {
+        let mut outbox = Outbox::default();
+        let mut seen = Vec::new();
+        for (after, name) in [(1, "first"), (2, "urgent"), (2, "second"), (3, "third")] {
+            outbox.push(Position(after), name);
+            outbox.review(|name| {
+                seen.push(name);
+                (name != "urgent").then_some(name)
+            });
+            if name == "second" {
+                outbox.synced(Position(1));
+                assert_eq!(released(&mut outbox), ["first"]);
+            }
+        }
+        assert_eq!(seen, ["first", "urgent", "second", "third"]);
+        outbox.synced(Position(3));
+        assert_eq!(released(&mut outbox), ["second", "third"]);
+        assert!(!outbox.has_reviewed());
     }
 }

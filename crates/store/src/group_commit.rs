@@ -10,6 +10,7 @@
 //! so a torn record from the failed write does no harm. The thread polls for that recovery, and polls at no
 //! other time.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -68,6 +69,8 @@ pub struct Counts {
 pub(crate) struct GroupCommit {
     pub db: DB,
     pub dir: PathBuf,
+    /// The store's lock if `db` is read-only. A writable database holds its own lock.
+    read_only_lock: Option<File>,
     directory: DirectoryIdentity,
     space_monitor: SpaceMonitor,
     state: Mutex<State>,
@@ -133,6 +136,7 @@ impl GroupCommit {
             space_monitor: SpaceMonitor::new(dir.clone()),
             db,
             dir,
+            read_only_lock: None,
             state: Mutex::default(),
             wake: Condvar::new(),
             observer: OnceLock::new(),
@@ -140,6 +144,13 @@ impl GroupCommit {
             synced_writes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         }
+    }
+
+    /// Wraps a database that was opened read-only because its disk is full.
+    pub fn read_only(db: DB, dir: PathBuf, lock: File) -> Self {
+        let group = Self { read_only_lock: Some(lock), ..Self::new(db, dir) };
+        group.enter_full(&mut group.state(), OutOfSpace::Space);
+        group
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -157,6 +168,10 @@ impl GroupCommit {
         let out_of_space = state.full_since.and(state.out_of_space);
         drop(state);
         self.space_monitor.check(out_of_space)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.state().full_since.is_some()
     }
 
     /// Returns details if the disk is slow, and logs a rate-limited warning.
@@ -509,9 +524,15 @@ impl GroupCommit {
     /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without data.
     ///
     /// Fails the store with [`WriteError::Reopen`] if RocksDB cannot recover by itself. That happens in two cases: an
-    /// exceeded quota has space again, or RocksDB still refuses to write [`RESUME_TIMEOUT`] after the disk got free
-    /// space.
+    /// exceeded quota has space again, or RocksDB still cannot write [`RESUME_TIMEOUT`] after the disk got free space.
     fn try_again(&self) {
+        if self.read_only_lock.is_some() {
+            // Reopening at once would let a task that frees and refills the disk keep the daemon restarting.
+            if self.has_had_space_for_long() && self.space_monitor.has_quota() {
+                self.remember(&mut self.state(), WriteError::Reopen { dir: self.dir.clone() });
+            }
+            return;
+        }
         let state = self.state();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
         drop(state);
@@ -540,12 +561,8 @@ impl GroupCommit {
             // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless space has been free
             // for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
-                let has_space = !is_low_on_space(&self.dir);
+                let is_stuck = self.has_had_space_for_long();
                 let mut state = self.state();
-                state.space_since =
-                    has_space.then(|| state.space_since.unwrap_or_else(Instant::now));
-                let is_stuck =
-                    state.space_since.is_some_and(|since| since.elapsed() > RESUME_TIMEOUT);
                 match WriteError::out_of_space(&error) {
                     Some(OutOfSpace::Space) if is_stuck => {
                         self.remember(&mut state, WriteError::Reopen { dir: self.dir.clone() });
@@ -558,6 +575,14 @@ impl GroupCommit {
                 }
             }
         }
+    }
+
+    /// Checks the free space, and returns whether all checks for more than [`RESUME_TIMEOUT`] have found enough.
+    fn has_had_space_for_long(&self) -> bool {
+        let has_space = !is_low_on_space(&self.dir);
+        let mut state = self.state();
+        state.space_since = has_space.then(|| state.space_since.unwrap_or_else(Instant::now));
+        state.space_since.is_some_and(|since| since.elapsed() > RESUME_TIMEOUT)
     }
 
     /// Writes the batches that were queued in memory while the disk was full or slow, oldest first. Batches that arrive

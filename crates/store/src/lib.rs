@@ -19,11 +19,12 @@
 //! On a full disk, writes wait in a bounded queue in memory. Call [`Store::check_disk_space`] before accepting new
 //! work: it returns a [`Shortage`] while there is still space to finish existing work. An exceeded quota is
 //! handled the same way, but the store must be reopened afterwards ([`WriteError::Reopen`]).
+//! [`Store::open_or_wait_for_space`] opens a store whose disk is already full.
 //!
 //! # Modules
 //! - Opening: `layout`, `open`, `tuning` (RocksDB's options), `store` (the handle).
-//! - Reading and writing: `view`, `batch`, `group_commit`, `ticket` and `unsynced_write` (waiting for a sync),
-//!   `held_batches` (queued writes), `preallocation` (the WAL's file length).
+//! - Reading and writing: `view`, `batch`, `merged_batch`, `group_commit`, `ticket` and `unsynced_write` (waiting
+//!   for a sync), `held_batches` (queued writes), `preallocation` (the WAL's file length).
 //! - Disk health: `disk_space`, `sync_latency`, `directory` (detects a removed directory).
 //! - Repair: `wal` (a WAL parser), `salvage`, `report`.
 //! - Testing only: `simulated` (an in-memory disk).
@@ -35,6 +36,7 @@ mod error;
 mod group_commit;
 mod held_batches;
 mod layout;
+mod merged_batch;
 mod open;
 mod preallocation;
 mod report;
@@ -57,6 +59,7 @@ pub use disk_space::{Shortage, is_low_on_space};
 pub use error::{EngineError, OpenError, ReadError, WriteError};
 pub use group_commit::{Counts, FLUSH_INTERVAL};
 pub use layout::Layout;
+pub use merged_batch::MergedBatch;
 pub use report::RepairReport;
 pub use salvage::{FamilyContents, Salvage, SalvageError};
 pub use store::{ClaimError, Progress, Store};

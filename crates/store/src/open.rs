@@ -1,10 +1,13 @@
 //! Validates a store's directory and opens RocksDB.
 
-use std::fs;
+use std::fs::{self, File};
 use std::os::linux::fs::MetadataExt;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
 use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, WriteOptions};
 
 use crate::disk_space;
@@ -24,6 +27,38 @@ pub(crate) fn open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     }
 }
 
+/// Opens an existing database for reading only, which needs no disk space. Also returns the locked file that keeps
+/// other processes out, because RocksDB takes no lock in this mode.
+pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), OpenError> {
+    let lock = lock(dir)?;
+    let engine = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
+    let options = tuning::database();
+    let families = families(DB::list_cf(&options, dir).map_err(engine)?, layout);
+    let db = DB::open_cf_descriptors_read_only(&options, dir, families, false).map_err(engine)?;
+    check_marker(&db, dir, layout)?;
+    Ok((db, lock))
+}
+
+/// Takes the same lock as RocksDB: a POSIX write lock on the whole file `LOCK`.
+fn lock(dir: &Path) -> Result<File, OpenError> {
+    let io = |source| OpenError::from_io(dir.to_owned(), source);
+    let file = File::options().write(true).open(dir.join("LOCK")).map_err(io)?;
+    let whole_file = libc::flock {
+        l_type: libc::F_WRLCK as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: 0,
+        l_len: 0,
+        l_pid: 0,
+    };
+    match fcntl(&file, FcntlArg::F_SETLK(&whole_file)) {
+        Ok(_) => Ok(file),
+        Err(Errno::EAGAIN | Errno::EACCES) => {
+            Err(OpenError::Locked { dir: dir.to_owned(), holder: lock_holder(dir) })
+        }
+        Err(errno) => Err(io(errno.into())),
+    }
+}
+
 fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     let exists = prepare_directory(dir)?;
     let options = tuning::database();
@@ -40,6 +75,14 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
         names = DB::list_cf(&options, dir)
             .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
     }
+    let db = DB::open_cf_descriptors(&options, dir, families(names, layout))
+        .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
+    check_marker(&db, dir, layout)?;
+    Ok(db)
+}
+
+/// Returns the column families to open: the existing families in `names`, and those of `layout`.
+fn families(mut names: Vec<String>, layout: &Layout) -> Vec<ColumnFamilyDescriptor> {
     for family in std::iter::once(DEFAULT_COLUMN_FAMILY_NAME).chain(layout.families.iter().copied())
     {
         if !names.iter().any(|name| name == family) {
@@ -47,12 +90,8 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
         }
     }
     let cache = tuning::cache();
-    let families =
-        names.into_iter().map(|name| ColumnFamilyDescriptor::new(name, tuning::family(&cache)));
-    let db = DB::open_cf_descriptors(&options, dir, families)
-        .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
-    check_marker(&db, dir, layout)?;
-    Ok(db)
+    let describe = |name| ColumnFamilyDescriptor::new(name, tuning::family(&cache));
+    names.into_iter().map(describe).collect()
 }
 
 /// Ensures that `dir` is a directory that is empty or holds a database. Returns whether it holds a database.
@@ -67,7 +106,7 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io)?;
             // Sync the parent, so that the new directory survives a power loss.
             if let Some(parent) = dir.canonicalize().map_err(io)?.parent() {
-                fs::File::open(parent).and_then(|parent| parent.sync_all()).map_err(io)?;
+                File::open(parent).and_then(|parent| parent.sync_all()).map_err(io)?;
             }
         }
         Err(error) => return Err(io(error)),

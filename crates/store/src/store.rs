@@ -62,15 +62,37 @@ impl Store {
     /// Blocks while the write-ahead log, at most tens of MiB, is replayed.
     pub fn open(dir: impl AsRef<Path>, layout: &Layout) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
-        let db = open::open(dir, layout)?;
-        let group = Arc::new(GroupCommit::new(db, dir.to_owned()));
+        Self::start(GroupCommit::new(open::open(dir, layout)?, dir.to_owned()))
+    }
+
+    /// Like [`Store::open`], but also opens an existing store if its disk is too full for that. Such a store can be
+    /// read, and holds all writes in memory. Once the disk has space, the writes fail with [`WriteError::Reopen`].
+    pub fn open_or_wait_for_space(
+        dir: impl AsRef<Path>,
+        layout: &Layout,
+    ) -> Result<Self, OpenError> {
+        let dir = dir.as_ref();
+        let full = match Self::open(dir, layout) {
+            Err(full @ OpenError::OutOfSpace { .. }) => full,
+            opened => return opened,
+        };
+        match open::open_read_only(dir, layout) {
+            Ok((db, lock)) => Self::start(GroupCommit::read_only(db, dir.to_owned(), lock)),
+            // The store or one of its column families does not exist yet, and creating it needs space.
+            Err(OpenError::Directory { .. } | OpenError::Engine { .. }) => Err(full),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn start(group: GroupCommit) -> Result<Self, OpenError> {
+        let group = Arc::new(group);
         let syncer = std::thread::Builder::new()
             .name("store-sync".to_owned())
             .spawn({
                 let group = Arc::clone(&group);
                 move || group.run()
             })
-            .map_err(|source| OpenError::Thread { dir: dir.to_owned(), source })?;
+            .map_err(|source| OpenError::Thread { dir: group.dir.clone(), source })?;
         let rocks = Rocks { group, syncer: Mutex::new(Some(syncer)) };
         Ok(Self { engine: Arc::new(Engine::Rocks(rocks)) })
     }
@@ -206,6 +228,11 @@ impl Store {
     pub fn check_disk_space(&self) -> Result<(), Shortage> {
         simulated!(self, disk => disk.check_disk_space());
         self.group().check_disk_space()
+    }
+
+    /// Returns whether writes are held in memory until the disk has space again. Costs no system call.
+    pub fn is_full(&self) -> bool {
+        self.group().is_full()
     }
 
     /// Returns details if a sync has been running for a second or more, or if the latest sync took that long. This is

@@ -219,6 +219,12 @@ mod child {
         // used up too.
         say(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
+        let waiting = Store::open_or_wait_for_space(&dir, &layout()).expect("opens for reading");
+        assert!(waiting.is_full());
+        let readable = waiting.scan(PLAIN, []).count();
+        say("waiting");
+        std::io::stdin().lines().next();
+        drop(waiting);
         fs::remove_file(dir.with_file_name("filler")).expect("removes");
         let store = store().expect("opens");
         let found: Vec<u64> = store
@@ -230,6 +236,7 @@ mod child {
             })
             .collect();
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
+        assert_eq!(readable, found.len(), "all batches were readable on the full disk");
         say(found.len());
     }
 
@@ -443,6 +450,12 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     let mut other = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
     let full = other.next().expect("the child should report the full disk");
     assert!(full.contains("no space left on the file system of store directory"), "{full}");
+    assert_eq!(other.next().as_deref(), Some("waiting"));
+    let inside = Path::new("/proc").join(other.child.id().to_string()).join("root");
+    let store = inside.join(store.strip_prefix("/").expect("an absolute path"));
+    let second = Store::open_or_wait_for_space(store, &layout()).expect_err("locked");
+    assert!(matches!(second, OpenError::Locked { .. }), "{second:?}");
+    drop(other.child.stdin.take());
     let found: usize = other.next().expect("opens").parse().expect("a number");
     assert!(found >= logged, "{logged} records were written, {found} were found");
 }

@@ -74,14 +74,28 @@ pub struct Method {
 impl Method {
     /// Probes the file system of `directory`. Returns `None` if it can neither collapse ranges nor punch holes, or
     /// lacks extended attributes.
+    ///
+    /// A full disk cannot be probed, but must not keep the agent from starting. The result is then hole punching, which
+    /// every supported file system has.
     pub fn probe(directory: impl AsFd) -> io::Result<Option<Method>> {
+        match Self::probe_with_file(&directory) {
+            Err(error) if is_out_of_space(&error) => {
+                let block =
+                    File::from(directory.as_fd().try_clone_to_owned()?).metadata()?.blksize();
+                Ok(Some(Method { collapse: false, align: block.max(512) }))
+            }
+            probed => probed,
+        }
+    }
+
+    fn probe_with_file(directory: impl AsFd) -> io::Result<Option<Method>> {
         let name = ".mezzo-probe";
         let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_TRUNC | OFlag::O_NOFOLLOW;
         let file = openat(&directory, name, flags | OFlag::O_CLOEXEC, Mode::S_IRUSR)?;
         unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir)?;
         let file = File::from(file);
-        if set_xattr(&file, ATTRIBUTE, b"0 0").is_err() {
-            return Ok(None);
+        if let Err(error) = set_xattr(&file, ATTRIBUTE, b"0 0") {
+            return if is_out_of_space(&error) { Err(error) } else { Ok(None) };
         }
         let block = file.metadata()?.blksize().max(512);
         // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some file systems allocate
@@ -97,6 +111,10 @@ impl Method {
         let can_punch = punch(&file, 0, block).is_ok();
         Ok(can_punch.then_some(Method { collapse: false, align: block }))
     }
+}
+
+fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// The part of a task's output that can still be read. Each field is a position: a number of bytes from the task's

@@ -127,7 +127,7 @@ impl Rotation {
             ),
             Some(Method { collapse: false, .. }) => tracing::info!(
                 "log rotation leaves a sparse hole at the start of each task log, because the file \
-                 system does not support FALLOC_FL_COLLAPSE_RANGE"
+                 system does not support FALLOC_FL_COLLAPSE_RANGE, or is too full to test that"
             ),
             Some(_) => {}
         }

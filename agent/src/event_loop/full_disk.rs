@@ -1,0 +1,158 @@
+//! Decides what happens to the effects that wait for a checkpoint write while the disk is full.
+//!
+//! A task can keep the disk full for as long as it runs. The agent must therefore be able to register and to kill tasks
+//! without writing, and the waiting effects must take bounded memory. If the agent restarts before the writes finish,
+//! it reports a task that it has killed as failed instead of killed.
+
+use std::collections::BTreeSet;
+
+use mezzo_agent_core::{Effect, ExecutorEvent, ExecutorStreamId, LinkId};
+use mezzo_proto::internal::v1::AgentToMaster;
+use mezzo_proto::internal::v1::agent_to_master::Message::Register;
+use mezzo_proto::v1::executor::Event;
+use mezzo_types::ContainerId;
+use prost::Message;
+
+use super::Action;
+
+/// Maximum memory of the waiting messages to the master and to executors. Frameworks can cause such messages at any
+/// rate. Beyond this limit, the agent discards those whose loss the protocols tolerate.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// Estimated memory of a waiting message, in addition to its encoded size.
+const OVERHEAD_BYTES: usize = 1 << 10;
+
+/// The decision about one action.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// Carry out the action without waiting for the disk.
+    Now(Action),
+    Wait(Action),
+    Discard,
+}
+
+/// A summary of the actions that wait for the full disk.
+#[derive(Debug, Default)]
+pub(super) struct FullDisk {
+    /// Containers whose launch waits. A kill must not overtake the launch.
+    not_launched: BTreeSet<ContainerId>,
+    /// The executor's stream and the task id of each waiting KILL event.
+    kills: BTreeSet<(ExecutorStreamId, String)>,
+    message_bytes: usize,
+    /// The link on which a message was discarded. No later message may follow the gap.
+    broken_link: Option<LinkId>,
+}
+
+impl FullDisk {
+    /// Decides about an action. Call this once for each waiting action, oldest first.
+    pub(super) fn decide(&mut self, action: Action) -> Verdict {
+        let Action::Effect(effect) = &action else { return Verdict::Wait(action) };
+        match &**effect {
+            Effect::View(_) | Effect::CloseLink { .. } => Verdict::Now(action),
+            Effect::Signal { container, .. } | Effect::Destroy { container, .. }
+                if !self.not_launched.contains(container) =>
+            {
+                Verdict::Now(action)
+            }
+            Effect::Launch { spec, .. } => {
+                self.not_launched.insert(spec.container_id.clone());
+                Verdict::Wait(action)
+            }
+            Effect::Send { message, .. } if is_reregistration(message) => Verdict::Now(action),
+            Effect::Send { link, .. } if self.broken_link == Some(*link) => Verdict::Discard,
+            Effect::Send { link, message, .. } if !self.try_reserve(message.encoded_len()) => {
+                // The link stays open while the disk is full, so that kills still arrive. Once it is closed, the agent
+                // registers again and resends its updates.
+                self.broken_link = Some(*link);
+                let reason = "messages to the master were discarded while the disk was full";
+                let close = Effect::CloseLink { link: *link, reason: reason.to_owned() };
+                Verdict::Wait(Action::Effect(Box::new(close)))
+            }
+            Effect::ExecutorEvent { stream, event, .. } => match &**event {
+                ExecutorEvent::Other(event) if !self.keeps(*stream, event) => Verdict::Discard,
+                _ => Verdict::Wait(action),
+            },
+            _ => Verdict::Wait(action),
+        }
+    }
+
+    /// Notes that a container's launch no longer waits.
+    pub(super) fn launched(&mut self, container: &ContainerId) {
+        self.not_launched.remove(container);
+    }
+
+    /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of a MESSAGE, and a
+    /// repeated KILL adds nothing. The number of all other events is bounded by the agent's tasks.
+    fn keeps(&mut self, stream: ExecutorStreamId, event: &Event) -> bool {
+        let is_optional = match &event.kill {
+            Some(kill) => !self.kills.insert((stream, kill.task_id.value.clone())),
+            None => event.message.is_some(),
+        };
+        !is_optional || self.try_reserve(event.encoded_len())
+    }
+
+    fn try_reserve(&mut self, encoded_bytes: usize) -> bool {
+        let total = self.message_bytes + encoded_bytes + OVERHEAD_BYTES;
+        let fits = total <= MESSAGE_BYTES_MAX;
+        if fits {
+            self.message_bytes = total;
+        }
+        fits
+    }
+}
+
+/// Returns whether `message` registers an agent that already has an id. A new agent has no tasks to kill.
+fn is_reregistration(message: &AgentToMaster) -> bool {
+    let Some(Register(register)) = &message.message else { return false };
+    register.agent_info.as_ref().is_some_and(|info| info.id.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::v1::executor::event;
+    use mezzo_types::Position;
+
+    use super::*;
+
+    fn to_executor(event: Event) -> Action {
+        let (stream, event) = (ExecutorStreamId(1), Box::new(ExecutorEvent::Other(event)));
+        Action::Effect(Box::new(Effect::ExecutorEvent { stream, event, after: Position(1) }))
+    }
+
+    fn to_master(link: u64) -> Action {
+        let (link, message) = (LinkId(link), Box::default());
+        Action::Effect(Box::new(Effect::Send { link, message, after: Position(1) }))
+    }
+
+    /// The attack: a framework sends messages to its executor without end. Returns the state at the memory limit.
+    fn flooded() -> FullDisk {
+        let mut full = FullDisk::default();
+        let message = || Event { message: Some(event::Message::default()), ..Event::default() };
+        let verdicts = std::iter::repeat_with(|| full.decide(to_executor(message())));
+        let limit = MESSAGE_BYTES_MAX / OVERHEAD_BYTES;
+        let kept = verdicts.take(limit + 1).filter(|it| matches!(it, Verdict::Wait(_))).count();
+        assert!((limit / 2..=limit).contains(&kept), "{kept} messages wait");
+        // Use up the rest of the limit.
+        full.try_reserve(0);
+        full
+    }
+
+    #[test]
+    fn keeps_only_the_first_kill_of_a_task_beyond_the_limit() {
+        let mut full = flooded();
+        let kill = || to_executor(Event { kill: Some(event::Kill::default()), ..Event::default() });
+        assert!(matches!(full.decide(kill()), Verdict::Wait(_)));
+        assert!(matches!(full.decide(kill()), Verdict::Discard));
+    }
+
+    #[test]
+    fn replaces_discarded_messages_to_the_master_with_one_reconnection() {
+        let mut full = flooded();
+        for link in [1, 2] {
+            let Verdict::Wait(Action::Effect(effect)) = full.decide(to_master(link)) else {
+                panic!("the link should stay open while the disk is full");
+            };
+            assert!(matches!(*effect, Effect::CloseLink { link: closed, .. } if closed.0 == link));
+            assert!(matches!(full.decide(to_master(link)), Verdict::Discard));
+        }
+    }
+}

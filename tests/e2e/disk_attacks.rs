@@ -1,0 +1,98 @@
+//! A task keeps the agent's disk full. The agent must stay up, start again, and kill that task on request.
+
+use std::path::Path;
+use std::time::Duration;
+
+use mezzo_sdk::Framework;
+use mezzo_sdk::v1::TaskState;
+use mezzo_tests::{Cluster, Disk, Options};
+
+use crate::disks::{SMALL, assert_expected_exit, create_go_file, script_until_go_file};
+use crate::framework::{Probe, task};
+
+/// Size of each `FrameworkInfo`, and the number of updates that exceeds the store's queue of 128 MiB.
+const NAME_BYTES: usize = 60_000;
+const UPDATES: usize = 2500;
+
+/// A cluster with a harmless task `runs`, and a task `fills` that takes all space on the agent's disk.
+struct Attack {
+    cluster: Cluster,
+    probe: Probe,
+    /// The directory of the attacker's first process in `/proc`.
+    process: String,
+    _disk: Disk,
+}
+
+impl Attack {
+    async fn start(fill: &str) -> Self {
+        let mut cluster =
+            Cluster::prepare(Options::default()).expect("the cluster should be set up");
+        let disk =
+            Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+        cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
+        cluster.start_master().expect("the master should start");
+        cluster.start_agent().expect("the agent should start");
+        let mut probe = Probe::connect(&cluster).await;
+        probe.launch(task("runs").shell(script_until_go_file(&cluster)));
+        probe.until_running("runs").await;
+        // The kernel charges the task for its cached files, which exceed the default memory of a test task.
+        probe.launch(task("fills").mem(256.0).shell(fill));
+        let status = probe.until_state("fills", TaskState::TaskRunning).await;
+        let init = status.container_status.and_then(|status| status.executor_pid);
+        let process = format!("/proc/{}", init.expect("the task should have a pid"));
+        Attack { cluster, probe, process, _disk: disk }
+    }
+
+    async fn until_agent_shows(&mut self, path: &str, text: &str) {
+        let (cluster, agent) = (&self.cluster, self.cluster.agent_address());
+        let shows = || cluster.get(agent, path).is_ok_and(|page| page.contains(text));
+        self.probe.until_seen(&format!("{path} to show {text}"), shows).await;
+    }
+
+    /// Restarts both daemons on the full disk and kills the attacker. The agent must then recover without help.
+    async fn restart_and_kill(mut self) {
+        self.cluster.kill_agent().expect("the agent should be killed");
+        self.cluster.kill_master().expect("the master should be killed");
+        self.cluster.start_master().expect("the master should restart");
+        self.cluster.start_agent().expect("the agent should register although its disk is full");
+        let Attack { cluster, probe, process, .. } = &mut self;
+        let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
+        probe.until_seen("the attacker is killed", || !Path::new(process).exists()).await;
+        probe.ending("fills").await;
+        kill.wait().expect("`mezzo kill` should exit");
+
+        create_go_file(cluster);
+        assert_expected_exit(probe, "runs").await;
+        let after = probe.run_on_new_offers("after", "true").await;
+        assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
+    }
+}
+
+/// The attack: the framework causes checkpoint writes until the store's queue in memory overflows.
+#[tokio::test]
+async fn agent_survives_framework_updates_on_a_full_disk() {
+    let mut attack =
+        Attack::start("while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-").await;
+    attack.until_agent_shows("/health", "new work is rejected").await;
+    for number in 1..=UPDATES {
+        let name = format!("update {number} {}", "x".repeat(NAME_BYTES));
+        let framework = Framework::new(name, "root").failover_timeout(Duration::from_secs(600));
+        let updated = attack.probe.calls.update_framework(framework, Vec::new(), None).await;
+        updated.expect("the master should accept the update");
+    }
+    attack.until_agent_shows("/state", &format!("update {UPDATES} ")).await;
+    attack.until_agent_shows("/health", "is full").await;
+    attack.restart_and_kill().await;
+}
+
+/// The attack: RocksDB cannot open a store for writing without creating files.
+#[tokio::test]
+async fn agent_starts_without_free_inodes() {
+    let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
+    let mut attack = Attack::start(fill).await;
+    let work_dir = attack.cluster.agent_work_dir();
+    let has_no_inodes =
+        || nix::sys::statvfs::statvfs(&work_dir).is_ok_and(|it| it.files_free() == 0);
+    attack.probe.until_seen("the inodes run out", has_no_inodes).await;
+    attack.restart_and_kill().await;
+}
