@@ -160,8 +160,12 @@ fn volume_role(resource: &v1::Resource) -> Option<&str> {
 fn is_creator(principal: Option<&str>, volume: &v1::Resource, total: &Resources) -> bool {
     let Ok(volume) = Resource::from_proto(volume) else { return false };
     let known = total.find_alike(&Resource { allocation_role: None, ..volume });
-    let persistence = known.and_then(|known| known.disk.as_ref()?.persistence.as_ref());
-    persistence.is_some_and(|persistence| persistence.principal.as_deref() == principal)
+    known.is_some_and(|known| creator_of(known) == principal)
+}
+
+/// Returns the principal that created a volume, if the volume names one.
+fn creator_of(volume: &Resource) -> Option<&str> {
+    volume.disk.as_ref()?.persistence.as_ref()?.principal.as_deref()
 }
 
 /// Checks whether `principal` may subscribe a framework to the roles.
@@ -227,16 +231,14 @@ fn may_destroy(
 ) -> Result<(), AccessDenied> {
     // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal regardless of
     // their creator, so the request could name a false creator.
-    let known = total.iter().find(|own| own.is_alike(volume)).or_else(|| {
+    let known = total.find_alike(volume).or_else(|| {
         // The volume does not exist. Do not hide that from a caller that may create the volume, because a CREATE would
         // reveal it anyway. For such a caller, check the creator that the request names.
         let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
         acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
     });
     let is_allowed = known.is_some_and(|known| {
-        let persistence = known.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
-        let creator = persistence.and_then(|persistence| persistence.principal.as_deref());
-        acls.allow(principal, Action::DestroyVolumes, Some(creator.unwrap_or_default()))
+        acls.allow(principal, Action::DestroyVolumes, Some(creator_of(known).unwrap_or_default()))
     });
     if is_allowed { Ok(()) } else { acls.check_all(principal, Action::DestroyVolumes) }
 }
