@@ -20,7 +20,8 @@ pub struct Labels {
 
 impl Labels {
     pub fn new<'v>(labels: impl IntoIterator<Item = (&'static str, &'v str)>) -> Self {
-        let owned = labels.into_iter().map(|(name, value)| (name, value.to_owned()));
+        let owned =
+            labels.into_iter().map(|(name, value)| (name, without_control_characters(value)));
         Labels { of: Arc::new(owned.collect()), part: Vec::new() }
     }
 
@@ -35,6 +36,12 @@ impl Labels {
     fn is_empty(&self) -> bool {
         self.of.is_empty() && self.part.is_empty()
     }
+}
+
+/// Replaces control characters with U+FFFD. The text format escapes only line feeds, so a framework's name could
+/// otherwise send escape sequences to the terminal of an operator who runs `curl`.
+fn without_control_characters(value: &str) -> String {
+    value.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
 }
 
 impl EncodeLabelSet for Labels {
@@ -134,6 +141,15 @@ impl Value {
 mod tests {
     use super::*;
     use crate::Metrics;
+
+    #[test]
+    fn label_cannot_control_a_terminal() {
+        let metrics = Metrics::new();
+        let name = Labels::new([("name", "a\x1b[2J\r\u{9b}\n")]);
+        metrics.family_source(move |families| families.gauge("tasks", &name, 1.0));
+        let text = metrics.render_prometheus();
+        assert!(text.contains("{name=\"a\u{fffd}[2J\u{fffd}\u{fffd}\\n\"} 1"), "{text:?}");
+    }
 
     #[test]
     fn renders_additional_labels_and_histograms() {
