@@ -18,7 +18,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::link::dial::dial;
+use crate::link::dial::{RESERVED_PORTS, dial};
 
 /// Maximum time to wait for a master on this machine to accept a connection. The kernel reports the user that owns the
 /// master's socket only after the connection is accepted.
@@ -143,7 +143,10 @@ pub(super) fn is_own(ip: IpAddr) -> bool {
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let source = || {
-        let socket = UdpSocket::bind((any, 0))?;
+        // A task can use up the ephemeral ports, and would then make a local master look remote.
+        let ports = std::iter::once(0).chain(RESERVED_PORTS.rev());
+        let addresses = Vec::from_iter(ports.map(|port| SocketAddr::new(any, port)));
+        let socket = UdpSocket::bind(addresses.as_slice())?;
         socket.connect((ip, 9))?;
         socket.local_addr()
     };
@@ -157,7 +160,10 @@ fn name_of(user: u32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
+    use crate::link::dial::tests::without_ephemeral_ports;
 
     #[test]
     fn knows_the_addresses_of_this_machine() {
@@ -165,5 +171,16 @@ mod tests {
         assert!(is_own("::1".parse().expect("an address")));
         // This address is reserved for documentation (RFC 5737), so no machine has it.
         assert!(!is_own(IpAddr::from([192, 0, 2, 1])));
+    }
+
+    #[test]
+    fn knows_its_address_while_a_task_holds_all_ephemeral_ports() {
+        without_ephemeral_ports(async {
+            let added =
+                Command::new("ip").args(["address", "add", "192.0.2.1", "dev", "lo"]).status();
+            assert!(added.expect("`ip` should run").success());
+            let _taken = Vec::from_iter(std::iter::from_fn(|| UdpSocket::bind("0.0.0.0:0").ok()));
+            assert!(is_own(IpAddr::from([192, 0, 2, 1])));
+        });
     }
 }
