@@ -27,7 +27,7 @@ use mezzo_telemetry::Heartbeat;
 use mezzo_types::{ContainerId, Position, Resources, Uuid16};
 use tokio::sync::{mpsc, watch};
 
-use crate::checkpoint::{self, CheckpointStore};
+use crate::checkpoint::{self, CheckpointStore, marker};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::full_disk::{FullDisk, Verdict};
 use crate::event_loop::outbox::Outbox;
@@ -48,6 +48,11 @@ const INPUTS_PER_ROUND: usize = 256;
 /// Maximum bytes of master messages per iteration of the event loop. Each iteration makes one checkpoint write, so this
 /// bounds the size of that write.
 const BYTES_PER_ROUND: usize = 4 << 20;
+/// Bytes of master messages that may arrive during one checkpoint write. Beyond that, the agent treats the disk as
+/// full, because the effects of these messages wait in memory.
+const BYTES_PER_WRITE: usize = 64 << 20;
+/// Time after which the agent checks whether a pending write has hit a full disk. The store does not report that.
+const FULL_DISK_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a leaving agent waits for the master to confirm by closing the link.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -113,6 +118,8 @@ enum Action {
     /// Tell the containerizer to drop its state of this container, because the container's checkpoint record was
     /// deleted.
     Forget(ContainerId),
+    /// Write the agent's id to the runtime directory. An agent refuses to start if its store lacks that id.
+    MarkRuntimeDirectory,
 }
 
 /// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
@@ -149,6 +156,8 @@ struct EventLoop {
     again: bool,
     /// Bytes of messages received from the master in this iteration of the event loop.
     received_bytes: usize,
+    /// Bytes of messages received from the master since the latest checkpoint write began.
+    bytes_since_write: usize,
     /// Time at which the event loop received the latest message from the master.
     message_at: Instant,
 }
@@ -171,6 +180,7 @@ impl Agent {
             executors: Executors::new(),
             volume_creator: VolumeCreator::default(),
             received_bytes: 0,
+            bytes_since_write: 0,
             synced,
             short: false,
             full_disk: FullDisk::default(),
@@ -212,6 +222,7 @@ impl Agent {
                     running.volumes_made(operation, outcome);
                 }
                 () = sleep_until(running.agent.clock, timeout) => running.timeout(),
+                () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if running.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
                 // `asked` keeps this future from being polled again after it has resolved.
                 order = &mut shutdown, if !asked => {
@@ -288,6 +299,7 @@ impl EventLoop {
         let load = &mut self.agent.port_load;
         // Probing the ephemeral ports takes hundreds of system calls, so skip it unless an executor's fate depends on it.
         if load.check_overload()
+            || !self.executors.has_room()
             || self.agent.core.has_overdue_executor(now) && load.lacks_ephemeral_ports()
         {
             self.agent.core.handle(now, Input::PortOverloaded);
@@ -304,6 +316,7 @@ impl EventLoop {
             }
             LinkEvent::Message { link, message, memory } => {
                 self.received_bytes += memory.num_permits();
+                self.bytes_since_write += memory.num_permits();
                 mezzo_fault_points::hit!("agent.master.received");
                 self.message_at = Instant::now();
                 self.check_disk_space(&message);
@@ -396,8 +409,13 @@ impl EventLoop {
                         let container = spec.container_id.clone();
                         self.agent.launch_times.begin(container, self.message_at);
                     }
+                    let has_registered =
+                        matches!(effect, Effect::View(ViewChange::Registered(Some(_))));
                     let after = required_position(&effect);
                     self.outbox.push(after, Action::Effect(Box::new(effect)));
+                    if has_registered {
+                        self.outbox.push(self.position, Action::MarkRuntimeDirectory);
+                    }
                 }
             }
         }
@@ -423,7 +441,9 @@ impl EventLoop {
                 self.carry_out(action);
             }
         }
-        if !self.outbox.is_empty() && self.agent.records.store().is_full() {
+        if self.outbox.needs_review()
+            && (self.bytes_since_write > BYTES_PER_WRITE || self.agent.records.store().is_full())
+        {
             self.bypass_full_disk();
         }
         // Start the volume removals only now, so that all DESTROY operations of this round share their disk syncs.
@@ -436,20 +456,29 @@ impl EventLoop {
         if !self.outbox.has_reviewed() {
             self.full_disk = FullDisk::default();
         }
-        let mut urgent = Vec::new();
+        let (mut urgent, mut creations) = (Vec::new(), Vec::new());
         self.outbox.review(|action| match self.full_disk.decide(action) {
             Verdict::Wait(action) => Some(action),
             Verdict::Now(action) => {
                 urgent.push(action);
                 None
             }
+            Verdict::FailCreation(operation) => {
+                creations.push(operation);
+                None
+            }
             Verdict::Discard => None,
         });
         urgent.into_iter().for_each(|action| self.carry_out(action));
+        for operation in creations {
+            let message = "could not create the volume: the agent's disk is full or too slow; try again later";
+            self.volumes_made(operation, Err(message.to_owned()));
+            self.again = true;
+        }
     }
 
-    /// Queues an empty write if the store was opened on a full disk. The write fails once the store can be reopened,
-    /// which restarts the agent even if it has nothing else to write.
+    /// Queues an empty write if the store was opened read-only on a full disk. The store asks for a restart by failing
+    /// its queued writes, so an agent that has nothing else to write would miss that request.
     fn watch_full_store(&self) -> Result<(), LoopError> {
         if self.agent.records.store().is_full() {
             let done = self.report_write(Position::NONE);
@@ -501,6 +530,7 @@ impl EventLoop {
         let Some(UnwrittenChanges { changes, sync }) = self.unwritten.take() else { return Ok(()) };
         mezzo_fault_points::hit!("agent.records.writing");
         let (batch, position) = (changes.into_batch(), self.position);
+        self.bytes_since_write = 0;
         let done = self.report_write(position);
         let records = &self.agent.records;
         let later = if sync {
@@ -533,6 +563,9 @@ impl EventLoop {
     fn carry_out(&mut self, action: Action) {
         let effect = match action {
             Action::Forget(container) => return self.agent.containers.forget(&container),
+            Action::MarkRuntimeDirectory => {
+                return marker::set(self.agent.containers.runtime_dir(), self.agent.id());
+            }
             Action::Effect(effect) => *effect,
         };
         match effect {
@@ -563,7 +596,9 @@ impl EventLoop {
                     custom_executor = matches!(spec.workload, Workload::Executor(_)),
                     "launching a container"
                 );
-                self.full_disk.launched(&spec.container_id);
+                if self.full_disk.launched(&spec.container_id) {
+                    self.outbox.reset_review();
+                }
                 self.agent.containers.launch(*spec);
             }
             Effect::Update { container, of: (framework, executor), resources, grant, .. } => {
@@ -628,7 +663,6 @@ impl EventLoop {
             ViewChange::Registered(Some(term)) => {
                 mezzo_fault_points::hit!("agent.registered");
                 let agent_id = self.agent.id();
-                crate::checkpoint::marker::set(self.agent.containers.runtime_dir(), agent_id);
                 tracing::info!(agent_id, term, "registered with the master");
             }
             ViewChange::Registered(None) => {

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use mezzo_sdk::Framework;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Disk, Options};
+use mezzo_sdk::{Framework, Image, Task};
+use mezzo_tests::{Cluster, Disk, Options, Registry};
 
 use crate::disks::{SMALL, assert_expected_exit, create_go_file, script_until_go_file};
 use crate::framework::{Probe, task};
@@ -24,7 +24,7 @@ struct Attack {
 }
 
 impl Attack {
-    async fn start(fill: &str) -> Self {
+    async fn start(attacker: Task) -> Self {
         let mut cluster =
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
         let disk =
@@ -36,7 +36,7 @@ impl Attack {
         probe.launch(task("runs").shell(script_until_go_file(&cluster)));
         probe.until_running("runs").await;
         // The kernel charges the task for its cached files, which exceed the default memory of a test task.
-        probe.launch(task("fills").mem(256.0).shell(fill));
+        probe.launch(attacker.mem(256.0));
         let status = probe.until_state("fills", TaskState::TaskRunning).await;
         let init = status.container_status.and_then(|status| status.executor_pid);
         let process = format!("/proc/{}", init.expect("the task should have a pid"));
@@ -52,9 +52,18 @@ impl Attack {
     /// Restarts both daemons on the full disk and kills the attacker. The agent must then recover without help.
     async fn restart_and_kill(mut self) {
         self.cluster.kill_agent().expect("the agent should be killed");
+        self.cluster.start_agent_alone().expect("the agent should start although its disk is full");
+        assert!(
+            self.cluster.logs().contains("opened the store read-only"),
+            "{}",
+            self.cluster.logs()
+        );
+        self.until_agent_shows("/metrics/snapshot", "\"slave/registered\":1").await;
         self.cluster.kill_master().expect("the master should be killed");
         self.cluster.start_master().expect("the master should restart");
-        self.cluster.start_agent().expect("the agent should register although its disk is full");
+        let has_agent =
+            || self.cluster.master_metric("master/slaves_active").is_ok_and(|count| count > 0.0);
+        self.probe.until_seen("the agent registers with the new master", has_agent).await;
         let Attack { cluster, probe, process, .. } = &mut self;
         let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
         probe.until_seen("the attacker is killed", || !Path::new(process).exists()).await;
@@ -71,8 +80,8 @@ impl Attack {
 /// The attack: the framework causes checkpoint writes until the store's queue in memory overflows.
 #[tokio::test]
 async fn agent_survives_framework_updates_on_a_full_disk() {
-    let mut attack =
-        Attack::start("while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-").await;
+    let fill = "while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-";
+    let mut attack = Attack::start(task("fills").shell(fill)).await;
     attack.until_agent_shows("/health", "new work is rejected").await;
     for number in 1..=UPDATES {
         let name = format!("update {number} {}", "x".repeat(NAME_BYTES));
@@ -85,11 +94,14 @@ async fn agent_survives_framework_updates_on_a_full_disk() {
     attack.restart_and_kill().await;
 }
 
-/// The attack: RocksDB cannot open a store for writing without creating files.
+/// The attack: a task takes all inodes, which RocksDB needs to open the agent's store and the image store. The files are
+/// in the task's image, so the agent must remove them although it cannot open the image store.
 #[tokio::test]
 async fn agent_starts_without_free_inodes() {
-    let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
-    let mut attack = Attack::start(fill).await;
+    let registry = Registry::start().expect("the registry should start");
+    let busybox = registry.push_busybox("busybox", "", &[]).expect("the image should be pushed");
+    let fill = "i=0; while :; do i=$((i+1)); true > /$i || sleep 0.01; done 2>&-";
+    let mut attack = Attack::start(task("fills").image(Image::named(busybox)).shell(fill)).await;
     let work_dir = attack.cluster.agent_work_dir();
     let has_no_inodes =
         || nix::sys::statvfs::statvfs(&work_dir).is_ok_and(|it| it.files_free() == 0);

@@ -180,13 +180,17 @@ impl Provisioner {
     /// Recovers after a restart of the agent: only the images of the `live` containers stay protected from garbage
     /// collection. Returns the containers that are not live but still have a directory. The caller must
     /// [`release`](Self::release) those containers.
-    pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Result<Vec<ContainerId>, StoreError> {
-        let holders = self.images.recover(live)?.into_keys();
+    pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Vec<ContainerId> {
+        // The image store cannot be opened on a full disk, which is when the writable layers most need removing.
+        let holders = self.images.recover(live).inspect_err(|error| {
+            tracing::error!(error = chain(error), "could not open the image store");
+        });
+        let holders = holders.unwrap_or_default().into_keys();
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let (kept, stale): (Vec<String>, Vec<String>) = names.partition(|name| live.contains(name));
         self.containers().extend(holders.chain(kept).map(ContainerId::from));
-        Ok(stale.into_iter().map(ContainerId::from).collect())
+        stale.into_iter().map(ContainerId::from).collect()
     }
 
     fn containers(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {

@@ -19,7 +19,7 @@ use crate::isolators::{BoxError, ContainerDemand};
 use crate::lifecycle::State;
 use crate::process::recorded_ending;
 use crate::shared::Shared;
-use crate::{Container, Process, StartError, chain};
+use crate::{Container, Process, StartError};
 
 /// Maximum number of retries if the launcher dies while the recovery asks it for its list of containers.
 const LAUNCHERS_LOST: u32 = 3;
@@ -69,11 +69,7 @@ pub(crate) async fn recover(
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
     let live = BTreeSet::from_iter(all.iter().map(|found| found.id.to_string()));
-    match shared.provisioner.recover(&live) {
-        Ok(stale) => stale.into_iter().for_each(|id| shared.release_images(id)),
-        // Continue the recovery: running tasks and tasks without an image do not depend on the image store.
-        Err(error) => tracing::error!(error = chain(&error), "could not open the image store"),
-    }
+    shared.provisioner.recover(&live).into_iter().for_each(|id| shared.release_images(id));
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit

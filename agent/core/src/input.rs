@@ -55,7 +55,7 @@ pub enum Input {
     DiskSpace {
         shortage: Option<String>,
     },
-    /// The agent's port has turned away or delayed connections, or ephemeral ports are scarce, so executors may have
+    /// The agent has turned away or delayed connections or calls, or ephemeral ports are scarce, so executors may have
     /// been unable to subscribe. The shell reports an overload before it calls
     /// [`Core::handle_timeout`](crate::Core::handle_timeout).
     PortOverloaded,

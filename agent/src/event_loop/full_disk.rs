@@ -1,24 +1,24 @@
 //! Decides what happens to the effects that wait for a checkpoint write while the disk is full.
 //!
 //! A task can keep the disk full for as long as it runs. The agent must therefore be able to register and to kill tasks
-//! without writing, and the waiting effects must take bounded memory. If the agent restarts before the writes finish,
-//! it reports a task that it has killed as failed instead of killed.
+//! without writing, and the waiting effects must take bounded memory. The same applies to a disk that has stalled while
+//! the master keeps sending. If the agent restarts before the writes finish, it forgets why it has killed a task.
 
 use std::collections::BTreeSet;
 
 use mezzo_agent_core::{Effect, ExecutorEvent, ExecutorStreamId, LinkId};
 use mezzo_proto::internal::v1::AgentToMaster;
 use mezzo_proto::internal::v1::agent_to_master::Message::Register;
+use mezzo_proto::memory_of;
 use mezzo_proto::v1::executor::Event;
-use mezzo_types::ContainerId;
-use prost::Message;
+use mezzo_types::{ContainerId, Uuid16};
 
 use super::Action;
 
 /// Maximum memory of the waiting messages to the master and to executors. Frameworks can cause such messages at any
 /// rate. Beyond this limit, the agent discards those whose loss the protocols tolerate.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Estimated memory of a waiting message, in addition to its encoded size.
+/// Estimated memory of a waiting message, in addition to its content.
 const OVERHEAD_BYTES: usize = 1 << 10;
 
 /// The decision about one action.
@@ -28,6 +28,8 @@ pub(super) enum Verdict {
     Now(Action),
     Wait(Action),
     Discard,
+    /// Fail this CREATE operation. Otherwise the messages that wait for it, such as kills, would wait for the disk too.
+    FailCreation(Uuid16),
 }
 
 /// A summary of the actions that wait for the full disk.
@@ -38,7 +40,8 @@ pub(super) struct FullDisk {
     /// The executor's stream and the task id of each waiting KILL event.
     kills: BTreeSet<(ExecutorStreamId, String)>,
     message_bytes: usize,
-    /// The link on which a message was discarded. No later message may follow the gap.
+    /// The link on which a message was discarded. Later messages are discarded too, because the master expects all
+    /// messages of a link in order.
     broken_link: Option<LinkId>,
 }
 
@@ -53,15 +56,16 @@ impl FullDisk {
             {
                 Verdict::Now(action)
             }
+            Effect::MakeVolumes { operation, .. } => Verdict::FailCreation(*operation),
             Effect::Launch { spec, .. } => {
                 self.not_launched.insert(spec.container_id.clone());
                 Verdict::Wait(action)
             }
             Effect::Send { message, .. } if is_reregistration(message) => Verdict::Now(action),
             Effect::Send { link, .. } if self.broken_link == Some(*link) => Verdict::Discard,
-            Effect::Send { link, message, .. } if !self.try_reserve(message.encoded_len()) => {
-                // The link stays open while the disk is full, so that kills still arrive. Once it is closed, the agent
-                // registers again and resends its updates.
+            Effect::Send { link, message, .. } if !self.try_reserve(memory_of(&**message)) => {
+                // Reconnect, so that the agent resends its updates. This `CloseLink` waits for the disk, unlike those
+                // of the core, so kills still arrive until then.
                 self.broken_link = Some(*link);
                 let reason = "messages to the master were discarded while the disk was full";
                 let close = Effect::CloseLink { link: *link, reason: reason.to_owned() };
@@ -75,9 +79,9 @@ impl FullDisk {
         }
     }
 
-    /// Notes that a container's launch no longer waits.
-    pub(super) fn launched(&mut self, container: &ContainerId) {
-        self.not_launched.remove(container);
+    /// Notes that a container is being launched. Returns whether that launch had waited, and may have held up a kill.
+    pub(super) fn launched(&mut self, container: &ContainerId) -> bool {
+        self.not_launched.remove(container)
     }
 
     /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of a MESSAGE, and a
@@ -87,11 +91,11 @@ impl FullDisk {
             Some(kill) => !self.kills.insert((stream, kill.task_id.value.clone())),
             None => event.message.is_some(),
         };
-        !is_optional || self.try_reserve(event.encoded_len())
+        !is_optional || self.try_reserve(memory_of(event))
     }
 
-    fn try_reserve(&mut self, encoded_bytes: usize) -> bool {
-        let total = self.message_bytes + encoded_bytes + OVERHEAD_BYTES;
+    fn try_reserve(&mut self, bytes: usize) -> bool {
+        let total = self.message_bytes + bytes + OVERHEAD_BYTES;
         let fits = total <= MESSAGE_BYTES_MAX;
         if fits {
             self.message_bytes = total;
@@ -109,7 +113,7 @@ fn is_reregistration(message: &AgentToMaster) -> bool {
 #[cfg(test)]
 mod tests {
     use mezzo_proto::v1::executor::event;
-    use mezzo_types::Position;
+    use mezzo_types::{Position, Resources};
 
     use super::*;
 
@@ -130,10 +134,20 @@ mod tests {
         let verdicts = std::iter::repeat_with(|| full.decide(to_executor(message())));
         let limit = MESSAGE_BYTES_MAX / OVERHEAD_BYTES;
         let kept = verdicts.take(limit + 1).filter(|it| matches!(it, Verdict::Wait(_))).count();
-        assert!((limit / 2..=limit).contains(&kept), "{kept} messages wait");
-        // Use up the rest of the limit.
-        full.try_reserve(0);
+        assert!((1..limit).contains(&kept), "{kept} messages wait");
+        // Use up the rest of the limit, into which a smaller message could fit.
+        full.message_bytes = MESSAGE_BYTES_MAX;
         full
+    }
+
+    /// The attack: a framework starts a CREATE just before its task fills the disk, so that its kills are deferred.
+    #[test]
+    fn fails_creation_of_volumes() {
+        let (operation, volumes) =
+            (Uuid16::from_slice(&[7; 16]).expect("16 bytes"), Resources::default());
+        let make = Effect::MakeVolumes { operation, volumes, after: Position(1) };
+        let verdict = FullDisk::default().decide(Action::Effect(Box::new(make)));
+        assert!(matches!(verdict, Verdict::FailCreation(failed) if failed == operation));
     }
 
     #[test]

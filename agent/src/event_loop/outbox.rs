@@ -34,7 +34,7 @@ impl<E> Outbox<E> {
     }
 
     /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `is_pending` is true, the
-    /// batch counts as durable only after [`Self::synced`]. No batch may follow until then.
+    /// batch counts as durable only after [`Self::synced`]. Until then, a further batch must be pending too.
     pub(crate) fn written(&mut self, position: Position, is_pending: bool) {
         self.written = position;
         if !is_pending {
@@ -62,8 +62,14 @@ impl<E> Outbox<E> {
         self.waiting.pop_front().map(|(_, effect)| effect)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    /// Returns whether an effect waits that [`Self::review`] has not seen.
+    pub(crate) fn needs_review(&self) -> bool {
+        self.waiting.len() > self.reviewed
+    }
+
+    /// Makes the next [`Self::review`] see all waiting effects again.
+    pub(crate) fn reset_review(&mut self) {
+        self.reviewed = 0;
     }
 
     /// Returns whether any waiting effect has been through [`Self::review`].

@@ -150,6 +150,10 @@ impl GroupCommit {
     pub fn read_only(db: DB, dir: PathBuf, lock: File) -> Self {
         let group = Self { read_only_lock: Some(lock), ..Self::new(db, dir) };
         group.enter_full(&mut group.state(), OutOfSpace::Space);
+        tracing::warn!(
+            store = %group.dir.display(),
+            "opened the store read-only; the daemon restarts itself once the disk has free space"
+        );
         group
     }
 

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use mezzo_agent_container::{
     CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState, Workload,
 };
-use mezzo_agent_core::{Config, Core, Effect, Input, LinkId, ReconfigurationPolicy, ViewChange};
+use mezzo_agent_core::{
+    Change, Config, Core, Effect, Input, LinkId, ReconfigurationPolicy, ViewChange,
+};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
 use mezzo_proto::v1;
@@ -61,6 +63,8 @@ pub(crate) struct AgentProcess {
     pub(crate) core: Core,
     outbox: Outbox<Action>,
     position: Position,
+    /// The changes that wait for the previous write, and whether they need a sync. A crash loses them.
+    unwritten: Option<(Vec<Change>, bool)>,
     link: Option<ConnId>,
     started_ns: u64,
     wake: Option<u64>,
@@ -124,6 +128,7 @@ impl World {
             core,
             outbox: Outbox::default(),
             position: Position::NONE,
+            unwritten: None,
             link: None,
             started_ns: self.now_ns,
             wake: None,
@@ -277,19 +282,17 @@ impl World {
         }
     }
 
-    /// Persists and executes the pending effects of the agent's state machine, as `Running::settle` does in the real
+    /// Persists and executes the pending effects of the agent's state machine, as `EventLoop::settle` does in the real
     /// agent.
     fn settle_agent(&mut self, number: usize, mut process: Box<AgentProcess>) {
-        let mut batch = Vec::new();
-        let mut sync = false;
-        let before = process.position;
         while let Some(effect) = process.core.poll_effect() {
             match effect {
                 Effect::Persist(persist) => {
                     process.position = process.position.next();
-                    sync |= persist.synced;
+                    let (batch, sync) = process.unwritten.get_or_insert_default();
+                    *sync |= persist.synced;
                     for change in persist.changes {
-                        if let mezzo_agent_core::Change::DeleteContainer(id) = &change {
+                        if let Change::DeleteContainer(id) = &change {
                             let forget = Action::Forget(id.clone());
                             process.outbox.push(process.position, forget);
                         }
@@ -299,7 +302,7 @@ impl World {
                 effect => process.outbox.push(wanted(&effect), Action::Effect(Box::new(effect))),
             }
         }
-        if process.position > before {
+        if let Some((batch, sync)) = process.unwritten.take_if(|_| !process.outbox.is_writing()) {
             if std::mem::take(&mut self.agents[number].disk_fails) {
                 self.note(format_args!("agent {number} cannot write to its disk"));
                 self.agents[number].process = Some(process);
@@ -336,7 +339,7 @@ impl World {
         &mut self,
         number: usize,
         process: &mut AgentProcess,
-        changes: Vec<mezzo_agent_core::Change>,
+        changes: Vec<Change>,
         sync: bool,
     ) {
         let agent = &mut self.agents[number];
