@@ -26,7 +26,8 @@ pub(crate) struct Flags {
     #[command(flatten)]
     master: mezzo_master::Flags,
 
-    /// The global identity flags, repeated so that they get the master's environment variables.
+    /// The credential and TLS flags that all `mezzo` commands share. They are declared again here, so that the master
+    /// can read them from `MEZZO_MASTER_…` variables.
     #[command(flatten, next_help_heading = "Connection")]
     identity: IdentityFlags,
 

@@ -183,9 +183,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns the maximum number of ticks counted per wake-up. This thread can stall on a slow disk, a slow
-    /// application or a paused machine. It processes no heartbeats during a stall, so the stall must not count as
-    /// silence of the leader.
+    /// Returns the maximum number of ticks by which Raft's clock advances when this thread wakes up. The thread can
+    /// stall on a slow disk, a slow application or a paused machine, and then processes no heartbeats. Without this
+    /// limit, a long stall would look like a silent leader and start an election.
     fn ticks_at_once(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }

@@ -67,7 +67,7 @@ impl DeferredMessages {
         self.bytes > DEFERRED_BYTES_MAX
     }
 
-    /// Returns the position of the last launch or operation that was queued.
+    /// Returns the term and sequence number that the master gave to the most recently queued launch or operation.
     pub(super) fn last_position(&self) -> LaunchPosition {
         self.last_position
     }

@@ -1,5 +1,5 @@
-//! A naive reference implementation of progressive filling: no tree, no cached order, exact fractions, and a full scan
-//! for each offer.
+//! A simple allocator that the tests compare with the real one. For each offer, it scans all roles and frameworks for
+//! the smallest share. It uses exact fractions, and caches nothing.
 
 use std::cmp::Ordering;
 

@@ -4,8 +4,8 @@ use prost_types::field_descriptor_proto::Label;
 
 use super::*;
 
-/// Minimum padding of a string in bytes. These first bytes of the padding hold the digits of the list element's number,
-/// so that the elements of a list differ.
+/// Minimum number of bytes appended to a padded string. For a string in a list, the padding starts with the index in
+/// that list, so that the list's elements differ.
 pub(super) const PADDING_MIN: usize = 5;
 
 /// A parsed template. It also contains the unset string and bytes fields of the template's messages.
