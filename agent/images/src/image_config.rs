@@ -122,10 +122,10 @@ impl ImageConfig {
 
 /// Computes the ChainID of each layer: a digest of the layer and all layers below it.
 ///
-/// Unlike in the OCI image specification, the bottom layer's diff ID is hashed too. Otherwise an attacker could declare
-/// the ChainID of another tenant's stack of layers as the diff ID of a bottom layer. An OCI ChainID is the hash of a
-/// text of two digests, so a blob with just that text would match the diff ID and give the attacker access to the
-/// stack.
+/// A diff ID is the hash of a layer's uncompressed content. In the OCI image specification, the bottom layer's ChainID
+/// is its diff ID, and each higher ChainID is the hash of the string `LOWER_CHAIN_ID DIFF_ID`. An attacker could
+/// publish a bottom layer that contains exactly that string. It would get the ChainID of another tenant's layers, and
+/// so give access to them. To prevent this, Mezzo hashes the bottom diff ID once more.
 fn chain(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
     let mut chain_id = Digest::MIN;
     let link = |diff_id| {

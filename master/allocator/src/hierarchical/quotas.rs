@@ -26,8 +26,9 @@ use super::check::require;
 use super::roles::{NodeId, RoleTree};
 use crate::{Quota, Violation};
 
-/// Maximum number of agents to revisit per allocation pass among those whose resources were withheld for quota
-/// guarantees. Freed resources rarely suffice for more agents, and the limit keeps passes short.
+/// Maximum number of agents with withheld resources that one allocation pass checks again. The allocator withholds free
+/// resources to cover quota guarantees. The limit keeps passes short, and there is rarely enough to spare for offers on
+/// more agents.
 const WOKEN_PER_PASS: usize = 64;
 
 /// The quota consumption of all roles, and the free resources that must cover their guarantees.
