@@ -8,9 +8,10 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{
     Event, Framework, Image, OfferCapacity, Scheduler, Secret, Volume, is_terminal, operation,
 };
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
-use super::{Fixture, assert_failed};
+use super::{Fixture, assert_failed, succeeded};
 use crate::framework::{Probe, task};
 
 #[test]
@@ -126,6 +127,29 @@ fn host_paths_must_be_allowed_by_the_agent() {
         "in/here/file",
     ];
     assert_eq!(fixture.mezzo(&without_image), "setting");
+}
+
+/// The attack: through the host's procfs, a task reads the secrets and the sandbox of another task of its user.
+#[test]
+fn host_path_cannot_show_the_processes_of_the_host() {
+    let host = tempfile::tempdir().expect("a temporary directory should be created");
+    let (chroot, proc) = (host.path().display(), host.path().join("proc"));
+    fs::create_dir(&proc).expect("the directory should be created");
+    fs::set_permissions(&host, fs::Permissions::from_mode(0o755)).expect("chmod should succeed");
+    let fixture = Fixture::start(&[&format!("--allowed-host-paths={chroot}:ro,/proc:ro")]);
+    let list = |source: &str| {
+        let volume = format!("--volume={source}:in:ro");
+        let run = ["run", "--user=nobody", &volume, "--", "ls", "in"];
+        fixture.cluster.mezzo(&run).expect("mezzo should run")
+    };
+    mount(Some("proc"), &proc, Some("proc"), MsFlags::empty(), None::<&str>)
+        .expect("procfs should mount");
+    let refused = [&chroot.to_string(), &format!("{chroot}/proc/1"), "/proc", "/proc/1"].map(list);
+    umount2(&proc, MntFlags::MNT_DETACH).expect("procfs should unmount");
+
+    refused.iter().for_each(|output| assert_failed(output, "shows the machine's processes"));
+    fixture.assert_refused(&["--volume=/proc:/in:ro"], "shows the machine's processes");
+    assert!(succeeded(&list("/proc/sys")).contains("kernel"));
 }
 
 #[test]

@@ -3,10 +3,11 @@
 //! These mounts show the processes of all containers. Through `PID/cwd` and `PID/environ`, a task could read the
 //! sandboxes and secrets of other tasks of the same user, so the agent hides the mounts from tasks.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -37,6 +38,18 @@ impl ProcMounts {
             _ => self.read()?,
         };
         Ok(cache.insert(mount_points).clone())
+    }
+
+    /// Returns whether a recursive bind mount of `path`, which has no symbolic links, would show processes of the host.
+    /// Other parts of procfs, such as `/proc/sys`, do not.
+    pub(crate) fn shows_processes(&self, path: &Path) -> io::Result<bool> {
+        let is_pid = |name: &OsStr| name.as_encoded_bytes().iter().all(u8::is_ascii_digit);
+        let mut mount_points = self.mount_points()?.into_iter().chain(["/proc".into()]);
+        Ok(mount_points.any(|mount_point| {
+            let first_name =
+                path.strip_prefix(&mount_point).ok().and_then(|rest| rest.iter().next());
+            mount_point.starts_with(path) || first_name.is_some_and(is_pid)
+        }))
     }
 
     fn read(&self) -> io::Result<Vec<PathBuf>> {

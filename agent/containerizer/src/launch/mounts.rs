@@ -90,7 +90,16 @@ impl Sources<'_> {
     fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
         let config = &self.shared.config;
         let private = if self.request.privileged { Vec::new() } else { private_paths(config) };
-        Ok(config.allowed_host_paths.resolve(Path::new(path), read_only, &private, self.user())?)
+        let host_path =
+            config.allowed_host_paths.resolve(Path::new(path), read_only, &private, self.user())?;
+        // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
+        if !self.request.privileged && self.shared.proc_mounts.shows_processes(&host_path.path)? {
+            let reason = "shows the machine's processes through procfs; mount a more specific path";
+            return Err(
+                format!("the host path {path} {reason}, or use a privileged container").into()
+            );
+        }
+        Ok(host_path)
     }
 
     fn user(&self) -> FileAccess<'_> {
