@@ -115,7 +115,7 @@ impl<'a> OpenMount<'a> {
     pub fn attach(&self, owners: Owners) -> io::Result<()> {
         if let Some(source) = &self.source {
             let is_directory = kind(source)? == SFlag::S_IFDIR;
-            let target = open_or_create(self.target(), is_directory, owners)?;
+            let target = self.open_target(is_directory, owners)?;
             return attach_mount_at(source.as_fd(), target.as_fd());
         }
         let size = match self.mount.source {
@@ -123,7 +123,18 @@ impl<'a> OpenMount<'a> {
             _ => String::new(),
         };
         let options = format!("mode=1777,uid={0},gid={0}{size}", owners.root);
-        mount_tmpfs_at(&open_or_create(self.target(), true, owners)?, &options)
+        mount_tmpfs_at(&self.open_target(true, owners)?, &options)
+    }
+
+    /// Opens the mount point, and refuses a link to the container's root directory. A process that joins the container
+    /// later, such as a command check, would get a volume on `/` as its root directory.
+    fn open_target(&self, is_directory: bool, owners: Owners) -> io::Result<OwnedFd> {
+        let target = open_or_create(self.target(), is_directory, owners)?;
+        let (found, root) = (fstat(&target)?, stat("/")?);
+        if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
+            return Err(Errno::EINVAL.into());
+        }
+        Ok(target)
     }
 }
 

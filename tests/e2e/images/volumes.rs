@@ -129,6 +129,16 @@ fn host_paths_must_be_allowed_by_the_agent() {
     assert_eq!(fixture.mezzo(&without_image), "setting");
 }
 
+#[test]
+fn link_cannot_redirect_a_volume_to_the_root_directory() {
+    let fixture = Fixture::start(&[]);
+    let image = fixture.registry.push_busybox("linked", "ln -s / link", &[]);
+    let image = image.expect("the image should be pushed");
+    let run = ["run", "--image", &image, "--volume=cache:/link", "--", "true"];
+    let output = fixture.cluster.mezzo(&run).expect("mezzo should run");
+    assert_failed(&output, "cannot mount the volume at \"/link\"");
+}
+
 /// The attack: through the host's procfs, a task reads the secrets and the sandbox of another task of its user.
 #[test]
 fn host_path_cannot_show_the_processes_of_the_host() {
