@@ -50,21 +50,16 @@ impl Attack {
     }
 
     /// Restarts both daemons on the full disk and kills the attacker. The agent must then recover without help.
-    async fn restart_and_kill(mut self) {
+    async fn restart_and_kill(&mut self) {
         self.cluster.kill_agent().expect("the agent should be killed");
         self.cluster.start_agent_alone().expect("the agent should start although its disk is full");
-        assert!(
-            self.cluster.logs().contains("opened the store read-only"),
-            "{}",
-            self.cluster.logs()
-        );
         self.until_agent_shows("/metrics/snapshot", "\"slave/registered\":1").await;
         self.cluster.kill_master().expect("the master should be killed");
         self.cluster.start_master().expect("the master should restart");
         let has_agent =
             || self.cluster.master_metric("master/slaves_active").is_ok_and(|count| count > 0.0);
         self.probe.until_seen("the agent registers with the new master", has_agent).await;
-        let Attack { cluster, probe, process, .. } = &mut self;
+        let Attack { cluster, probe, process, .. } = self;
         let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
         probe.until_seen("the attacker is killed", || !Path::new(process).exists()).await;
         probe.ending("fills").await;
@@ -107,4 +102,6 @@ async fn agent_starts_without_free_inodes() {
         || nix::sys::statvfs::statvfs(&work_dir).is_ok_and(|it| it.files_free() == 0);
     attack.probe.until_seen("the inodes run out", has_no_inodes).await;
     attack.restart_and_kill().await;
+    let logs = attack.cluster.logs();
+    assert!(logs.contains("opened the store read-only"), "{logs}");
 }
