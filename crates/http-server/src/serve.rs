@@ -273,7 +273,7 @@ impl ConnectionService {
     fn underway(&self, request: &Request<Incoming>) -> RequestGuard {
         let is_standard_service = request.uri().path().starts_with("/grpc.");
         let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
-        RequestGuard { _busy: self.permit.request(), _stream: self.unread.count(bytes) }
+        RequestGuard { _busy: self.permit.request(), _stream: self.unread.count_stream(bytes) }
     }
 
     async fn answer(

@@ -26,6 +26,13 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 /// the request's first poll until its response starts.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
+/// Estimated memory that each concurrent stream leaves behind until its connection closes, because the tables of the
+/// HTTP/2 library never shrink.
+const TABLE_ENTRY_BYTES: usize = 512;
+
+/// Number of concurrent streams whose table entries are not counted, so that ordinary idle connections count as zero.
+const FREE_TABLE_ENTRIES: usize = 16;
+
 /// Maximum number of memory-accounting guards (`MemoryGuard`) that a single response holds at once: one for its stream,
 /// one for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to
 /// hold only one response, and may exceed the memory limit.
@@ -94,6 +101,8 @@ struct Backlog {
     principal: ConnectionPrincipal,
     pieces: AtomicUsize,
     bytes: AtomicUsize,
+    /// The part of `bytes` that stands for the connection's stream tables; see [`TABLE_ENTRY_BYTES`].
+    table_bytes: AtomicUsize,
     is_closing: AtomicBool,
     close: Notify,
 }
@@ -200,8 +209,24 @@ impl ConnectionMemory {
         UnsentChunk { bytes, _memory: self.count(counted) }
     }
 
+    /// Counts a new stream like [`Self::count`]. If the connection has never been this busy, also counts the growth of
+    /// its stream tables, until the connection closes.
+    pub(crate) fn count_stream(self: &Arc<Self>, counted: usize) -> MemoryGuard {
+        // Every open stream holds at least one guard, so the number of guards is an upper bound.
+        let streams = self.backlog.pieces.load(Ordering::Relaxed);
+        let needed = streams.saturating_sub(FREE_TABLE_ENTRIES) * TABLE_ENTRY_BYTES;
+        let before = self.backlog.table_bytes.fetch_max(needed, Ordering::Relaxed);
+        self.add(needed.saturating_sub(before));
+        self.count(counted)
+    }
+
     pub(crate) fn count(self: &Arc<Self>, counted: usize) -> MemoryGuard {
         self.backlog.pieces.fetch_add(1, Ordering::Relaxed);
+        self.add(counted);
+        MemoryGuard { bytes: counted, of: Arc::clone(self) }
+    }
+
+    fn add(&self, counted: usize) {
         if counted > 0 {
             self.backlog.bytes.fetch_add(counted, Ordering::Relaxed);
             let shared = &self.unread.shared;
@@ -210,12 +235,23 @@ impl ConnectionMemory {
                 self.unread.shed();
             }
         }
-        MemoryGuard { bytes: counted, of: Arc::clone(self) }
+    }
+
+    fn subtract(&self, counted: usize) {
+        if counted > 0 {
+            self.backlog.bytes.fetch_sub(counted, Ordering::Relaxed);
+            let shared = &self.unread.shared;
+            shared.total.fetch_sub(counted, Ordering::Relaxed);
+            if shared.next_look.load(Ordering::Relaxed) > shared.limit {
+                shared.next_look.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
+            }
+        }
     }
 }
 
 impl Drop for ConnectionMemory {
     fn drop(&mut self) {
+        self.subtract(self.backlog.table_bytes.load(Ordering::Relaxed));
         self.unread.connections().all.remove(&self.key);
     }
 }
@@ -248,14 +284,7 @@ impl MemoryGuard {
 impl Drop for MemoryGuard {
     fn drop(&mut self) {
         self.of.backlog.pieces.fetch_sub(1, Ordering::Relaxed);
-        if self.bytes > 0 {
-            self.of.backlog.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-            let shared = &self.of.unread.shared;
-            shared.total.fetch_sub(self.bytes, Ordering::Relaxed);
-            if shared.next_look.load(Ordering::Relaxed) > shared.limit {
-                shared.next_look.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
-            }
-        }
+        self.of.subtract(self.bytes);
     }
 }
 
@@ -375,6 +404,23 @@ mod tests {
         let _responses = [(); 30].map(|()| reader.count(STREAM_BYTES));
         assert!(is_closed(&reader));
         assert!(!agents.iter().any(|agent| is_closed(agent)));
+    }
+
+    /// The attack: each connection opens a thousand streams at once, reads the responses, and then stays idle.
+    #[test]
+    fn idle_connections_keep_paying_for_their_most_streams() {
+        let unread = UnreadResponses::new(4 << 20);
+        let burst = |streams| {
+            let connection = unread.connection();
+            drop(Vec::from_iter((0..streams).map(|_| connection.count_stream(0))));
+            connection
+        };
+        let polite = burst(FREE_TABLE_ENTRIES);
+        let flood = [1000; 20].map(burst);
+        assert!(flood.iter().filter(|connection| is_closed(connection)).count() >= 10);
+        assert!(!is_closed(&polite));
+        drop(flood);
+        assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
     }
 
     #[test]
