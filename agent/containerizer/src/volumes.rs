@@ -42,7 +42,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 pub use self::disks::{DiskError, check_disks};
 pub use self::host_paths::AllowedHostPaths;
-pub(crate) use self::host_paths::HostPath;
+pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
 pub(crate) use self::live_mount::show;
 pub(crate) use self::named::open_named;

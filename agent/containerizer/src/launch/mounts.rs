@@ -15,7 +15,7 @@ use crate::host::real_path::real_path;
 use crate::isolators::BoxError;
 use crate::sandbox::FileOwner;
 use crate::shared::Shared;
-use crate::volumes::{self, HostPath, PersistentVolume};
+use crate::volumes::{self, HostPath, HostPathError, PersistentVolume};
 
 /// A volume that cannot be mounted.
 #[derive(Debug, thiserror::Error)]
@@ -94,10 +94,7 @@ impl Sources<'_> {
             config.allowed_host_paths.resolve(Path::new(path), read_only, &private, self.user())?;
         // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
         if !self.request.privileged && self.shared.proc_mounts.shows_processes(&host_path.path)? {
-            let reason = "shows the machine's processes through procfs; mount a more specific path";
-            return Err(
-                format!("the host path {path} {reason}, or use a privileged container").into()
-            );
+            return Err(HostPathError::ShowsProcesses(path.into()).into());
         }
         Ok(host_path)
     }

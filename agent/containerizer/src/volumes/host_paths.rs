@@ -54,6 +54,11 @@ pub(crate) enum HostPathError {
     ReadOnly(PathBuf),
     #[error("the host path {0} overlaps the agent's own files; mount a more specific path")]
     Private(PathBuf),
+    #[error(
+        "the host path {0} shows the machine's processes through procfs; mount a more specific \
+         path, or use a privileged container"
+    )]
+    ShowsProcesses(PathBuf),
     #[error("could not open the host path {path}")]
     Open {
         path: PathBuf,
