@@ -80,9 +80,8 @@ impl Method {
     pub fn probe(directory: impl AsFd) -> io::Result<Option<Method>> {
         match Self::probe_with_file(&directory) {
             Err(error) if is_out_of_space(&error) => {
-                let block =
-                    File::from(directory.as_fd().try_clone_to_owned()?).metadata()?.blksize();
-                Ok(Some(Method { collapse: false, align: block.max(512) }))
+                let directory = File::from(directory.as_fd().try_clone_to_owned()?);
+                Ok(Some(Method { collapse: false, align: block_size(&directory)? }))
             }
             probed => probed,
         }
@@ -97,7 +96,7 @@ impl Method {
         if let Err(error) = set_xattr(&file, ATTRIBUTE, b"0 0") {
             return if is_out_of_space(&error) { Err(error) } else { Ok(None) };
         }
-        let block = file.metadata()?.blksize().max(512);
+        let block = block_size(&file)?;
         // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some file systems allocate
         // and collapse only whole clusters of blocks.
         for align in (0..9).map(|shift| block << shift) {
@@ -111,6 +110,11 @@ impl Method {
         let can_punch = punch(&file, 0, block).is_ok();
         Ok(can_punch.then_some(Method { collapse: false, align: block }))
     }
+}
+
+/// Returns the block size of the file system that holds `file`, in bytes.
+fn block_size(file: &File) -> io::Result<u64> {
+    Ok(file.metadata()?.blksize().max(512))
 }
 
 fn is_out_of_space(error: &io::Error) -> bool {
