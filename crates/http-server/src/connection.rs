@@ -17,8 +17,9 @@ use crate::connection_permit::ConnectionPermit;
 use crate::control_frames::ControlFrames;
 use crate::limits::Limits;
 use crate::metered_socket::MeteredSocket;
+use crate::request_memory::MemoryGauge;
 use crate::stream_pacer::StreamPacer;
-use crate::unread_responses::{ConnectionMemory, MemoryGuard};
+use crate::unread_responses::ConnectionMemory;
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
@@ -45,9 +46,8 @@ pub(crate) struct Connection {
     pacer: StreamPacer,
     read_deadline: Deadline,
     write_deadline: Deadline,
-    memory: Arc<ConnectionMemory>,
     /// Memory held by an incomplete request.
-    incomplete: Option<MemoryGuard>,
+    incomplete: MemoryGauge,
 }
 
 #[derive(Debug)]
@@ -111,8 +111,7 @@ impl Connection {
             pacer: StreamPacer::default(),
             read_deadline,
             write_deadline: Deadline::default(),
-            memory,
-            incomplete: None,
+            incomplete: MemoryGauge::new(memory, FREE_HEAD_BYTES),
         }
     }
 
@@ -121,13 +120,7 @@ impl Connection {
     /// they never finish.
     fn count_incomplete(&mut self, room: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
-        let bytes = room + if is_head { self.reading.head } else { 0 };
-        let counted = self.incomplete.as_ref().map_or(0, MemoryGuard::bytes);
-        if bytes > FREE_HEAD_BYTES && bytes != counted {
-            self.incomplete = Some(self.memory.count(bytes));
-        } else if bytes <= FREE_HEAD_BYTES {
-            self.incomplete = None;
-        }
+        self.incomplete.set(room + if is_head { self.reading.head } else { 0 });
     }
 
     fn is_http2(&self) -> bool {

@@ -13,6 +13,7 @@ use crate::budget::{Budget, Charge};
 use crate::connection_limiter::lock;
 use crate::limits::Limits;
 use crate::partial_body::{AbortReason, PartialBody};
+use crate::request_memory::MemoryGauge;
 
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -33,6 +34,8 @@ pub(crate) struct Frames<B = Incoming> {
     progress: Progress,
     /// The timer and memory charge of the message that is arriving. `None` between messages.
     partial: Option<PartialBody>,
+    /// Counts the arriving message against the connection's memory, if the message is exempt from the budget.
+    small_message: MemoryGauge,
     arrived: MessageCharge,
     /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
     /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
@@ -76,7 +79,13 @@ struct Progress {
 
 impl<B> Frames<B> {
     /// Wraps the body of a request to the gRPC method at `path`.
-    pub(crate) fn new(path: &str, body: B, limits: Limits, budget: Budget) -> Frames<B> {
+    pub(crate) fn new(
+        path: &str,
+        body: B,
+        limits: Limits,
+        budget: Budget,
+        small_message: MemoryGauge,
+    ) -> Frames<B> {
         let partial = Some(PartialBody::new(limits.body, budget.clone()));
         let (progress, arrived) = (Progress::default(), MessageCharge::default());
         let is_single = takes_one_message(path);
@@ -86,6 +95,7 @@ impl<B> Frames<B> {
             budget,
             progress,
             partial,
+            small_message,
             arrived,
             is_single,
             last: None,
@@ -143,6 +153,7 @@ impl<B> Frames<B> {
                 }
             }
         }
+        self.small_message.set(self.partial.as_ref().map_or(0, PartialBody::uncounted));
         Ok(())
     }
 }
@@ -231,6 +242,7 @@ mod tests {
     use http_body_util::{BodyExt, StreamBody};
 
     use super::*;
+    use crate::unread_responses::UnreadResponses;
 
     const BUDGET: usize = 1024 * 1024;
 
@@ -246,7 +258,14 @@ mod tests {
             false => parts.boxed(),
         };
         let limits = Limits { body: Duration::from_millis(30), ..Limits::new(8) };
-        Frames::new("/mezzo.v1.Test/Connect", StreamBody::new(stream), limits, Budget::new(BUDGET))
+        let gauge = MemoryGauge::for_request(&UnreadResponses::new(limits.unread).connection());
+        Frames::new(
+            "/mezzo.v1.Test/Connect",
+            StreamBody::new(stream),
+            limits,
+            Budget::new(BUDGET),
+            gauge,
+        )
     }
 
     fn message(length: usize) -> Vec<u8> {

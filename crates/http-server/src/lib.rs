@@ -26,6 +26,7 @@
 //! | `budget` | memory shared by large requests |
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread_responses` | the memory limit for unread responses |
+//! | `request_memory` | headers and small bodies, which count against the same limit |
 //! | `response_slots` | the limit on concurrent responses per connection |
 //! | `client_semaphores` | limits on the concurrent requests of each client |
 //! | `heavy_work` | CPU-intensive requests |
@@ -58,6 +59,7 @@ mod outgoing_messages;
 mod page_flags;
 mod partial_body;
 mod query;
+mod request_memory;
 mod requests;
 mod response_headers;
 mod response_slots;

@@ -44,7 +44,7 @@ pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;
 /// Maximum memory of all responses that peers have not read yet. Above this limit, the server finds the principal that
 /// holds the most memory, and closes that principal's largest connection.
 ///
-/// Incomplete headers and data from unauthenticated clients count too.
+/// Headers, small bodies, and all data from unauthenticated clients count too.
 pub(crate) const UNREAD_BYTES: usize = 256 * 1024 * 1024;
 
 /// Pause of the accept loop when the process or the kernel runs out of file descriptors.

@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::connection_permit::ConnectionPermit;
-use crate::unread_responses::{ConnectionMemory, MemoryGuard};
+use crate::request_memory::MemoryGauge;
+use crate::unread_responses::ConnectionMemory;
 
 /// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
 /// few small requests therefore count as zero.
@@ -24,13 +25,12 @@ const STEP: usize = 16 * 1024;
 pub(crate) struct MeteredSocket {
     stream: TcpStream,
     permit: Arc<ConnectionPermit>,
-    memory: Arc<ConnectionMemory>,
     /// Bytes received since the connection was last idle.
     received: usize,
     /// The connection's request count when `received` was last reset. If the count has grown and no request is in
     /// progress, the connection has become idle again, and `received` is reset.
     requests: u64,
-    counted: Option<MemoryGuard>,
+    counted: MemoryGauge,
 }
 
 impl MeteredSocket {
@@ -39,23 +39,19 @@ impl MeteredSocket {
         permit: Arc<ConnectionPermit>,
         memory: Arc<ConnectionMemory>,
     ) -> Self {
-        Self { stream, permit, memory, received: 0, requests: 0, counted: None }
+        Self { stream, permit, received: 0, requests: 0, counted: MemoryGauge::new(memory, 0) }
     }
 
     fn count(&mut self, new: usize) {
         if !self.permit.is_unauthenticated() {
-            self.counted = None;
-            return;
+            return self.counted.set(0);
         }
         let requests = self.permit.requests();
         if requests != self.requests && !self.permit.is_busy() {
             (self.requests, self.received) = (requests, 0);
         }
         self.received = self.received.saturating_add(new);
-        let bytes = self.received - self.received % STEP;
-        if bytes != self.counted.as_ref().map_or(0, MemoryGuard::bytes) {
-            self.counted = (bytes > 0).then(|| self.memory.count(bytes));
-        }
+        self.counted.set(self.received - self.received % STEP);
     }
 }
 
@@ -70,7 +66,7 @@ impl AsyncRead for MeteredSocket {
         let new = buffer.filled().len() - before;
         if new > 0 {
             self.count(new);
-            if self.counted.is_some() && self.memory.is_far_over_limit() {
+            if self.counted.adds_to_overload() {
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
         }

@@ -97,6 +97,11 @@ impl PartialBody {
         Ok(())
     }
 
+    /// Returns the size of the body if it is small enough to be exempt from the budget. Otherwise returns 0.
+    pub(crate) fn uncounted(&self) -> usize {
+        self.charge.uncounted()
+    }
+
     /// Returns the memory reservation of a body that has arrived in full.
     pub(crate) fn into_charge(self) -> Charge {
         self.charge

@@ -32,6 +32,7 @@ use crate::limits::{
     PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS,
 };
 use crate::metered_socket::MeteredSocket;
+use crate::request_memory::{MemoryGauge, MeteredBody, head_bytes};
 use crate::requests::{NewRequests, with_requests};
 use crate::response_headers::limit_headers;
 use crate::response_slots::ResponseSlots;
@@ -145,9 +146,13 @@ pub async fn serve(
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway(&request));
+                let mut head = MemoryGauge::for_request(&served.unread);
+                head.set(head_bytes(&request));
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
                 // only this small outer future.
                 async move {
+                    // The headers are freed when the handler returns, even if the response is a long-lived stream.
+                    let _head = head;
                     Box::pin(ConnectionService::clone(&served).answer(request, underway)).await
                 }
             });
@@ -296,13 +301,14 @@ impl ConnectionService {
         }
         let grpc = is_grpc(request.headers());
         let (mut parts, body) = request.into_parts();
+        let gauge = MemoryGauge::for_request(&self.unread);
         let body = match grpc {
             true => {
-                let frames = Frames::new(parts.uri.path(), body, self.limits, self.budget);
+                let frames = Frames::new(parts.uri.path(), body, self.limits, self.budget, gauge);
                 parts.extensions.insert(frames.arrived());
                 Body::new(frames)
             }
-            false => Body::new(body),
+            false => Body::new(MeteredBody::new(body, gauge)),
         };
         let request = Request::from_parts(parts, body);
         let refusal = match self.pages.check(&request, self.is_encrypted) {
