@@ -4,6 +4,7 @@
 //! as one batch, and carries out the effects that are not waiting for a write. While the store is busy with a batch,
 //! the records of all later rounds are merged into the next batch.
 
+mod effects;
 mod ephemeral_ports;
 pub(crate) mod executors;
 mod full_disk;
@@ -12,28 +13,29 @@ pub(crate) mod port_load;
 mod volume_creator;
 pub(crate) mod volume_queue;
 pub(crate) mod waiting_memory;
+mod writes;
 
 use std::time::{Duration, Instant};
 
-use mezzo_access::{AgentKey, OwnAgentKey};
-use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
+use mezzo_access::OwnAgentKey;
+use mezzo_agent_container::ContainerEvent;
 use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_containerizer::host::clock::Clock;
-use mezzo_agent_core::{Change, Core, Effect, Input, LinkId, Statistics, ViewChange};
-use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent};
-use mezzo_proto::storage::v1::ContainerRecord;
-use mezzo_store::{Batch, MergedBatch, Progress, WriteError};
+use mezzo_agent_core::{Core, Effect, Input, LinkId, Statistics, ViewChange};
+use mezzo_store::{Batch, WriteError};
 use mezzo_telemetry::Heartbeat;
-use mezzo_types::{ContainerId, Position, Resources, Uuid16};
+use mezzo_types::{Position, Uuid16};
 use tokio::sync::{mpsc, watch};
 
-use crate::checkpoint::{self, CheckpointStore, marker};
+use crate::checkpoint::CheckpointStore;
+use crate::event_loop::effects::{Action, is_pong, required_position};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
-use crate::event_loop::full_disk::{FullDisk, Verdict};
+use crate::event_loop::full_disk::FullDisk;
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
-use crate::event_loop::volume_creator::{CREATION_TIMEOUT, VolumeCreator};
+use crate::event_loop::volume_creator::VolumeCreator;
 use crate::event_loop::volume_queue::VolumeQueue;
+use crate::event_loop::writes::{SyncProgress, UnwrittenChanges};
 use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
 use crate::view::View;
@@ -109,32 +111,6 @@ pub(crate) struct Inbox {
     pub(crate) links: mpsc::Receiver<LinkEvent>,
     pub(crate) containers: mpsc::Receiver<ContainerEvent>,
     pub(crate) executors: mpsc::Receiver<ExecutorMessage>,
-}
-
-/// Work to do once the records it depends on are durable.
-#[derive(Debug)]
-enum Action {
-    Effect(Box<Effect>),
-    /// Tell the containerizer to drop its state of this container, because the container's checkpoint record was
-    /// deleted.
-    Forget(ContainerId),
-    /// Write the agent's id to the runtime directory. An agent refuses to start if its store lacks that id.
-    MarkRuntimeDirectory,
-}
-
-/// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
-#[derive(Debug, Default)]
-struct SyncProgress {
-    position: Position,
-    failed: Option<WriteError>,
-}
-
-/// Checkpoint changes that the store has not received yet.
-#[derive(Debug, Default)]
-struct UnwrittenChanges {
-    changes: MergedBatch,
-    /// True if a change must be synced to disk.
-    sync: bool,
 }
 
 struct EventLoop {
@@ -254,30 +230,11 @@ impl Agent {
             }
         }
     }
-}
 
-impl Agent {
     /// Returns the agent id, which is empty until a master has assigned it.
     fn id(&self) -> &str {
         let id = self.core.info().and_then(|info| info.id.as_ref());
         id.map(|id| id.value.as_str()).unwrap_or_default()
-    }
-
-    /// Assigns the requested GPUs to the container. A failure is only logged here; the container's launch fails later
-    /// and reports the error.
-    fn assign_gpus(&self, record: &mut ContainerRecord) {
-        let Ok(resources) = Resources::from_proto(&record.resources) else { return };
-        let id = ContainerId::from(record.container_id.as_str());
-        if record.pid > 0 {
-            record.gpus = self.containers.reassign_gpus(&id, &resources);
-            return;
-        }
-        match self.containers.assign_gpus(&id, &resources) {
-            Ok(gpus) => record.gpus = gpus,
-            Err(error) => {
-                tracing::warn!(container = %id, %error, "could not assign GPUs to a container")
-            }
-        }
     }
 }
 
@@ -363,21 +320,6 @@ impl EventLoop {
         self.input(Input::VolumesMade { operation, outcome });
     }
 
-    fn take_sync(&mut self, syncs: &mut watch::Receiver<SyncProgress>) -> Result<(), LoopError> {
-        let mut failed = None;
-        let position = syncs.borrow_and_update().position;
-        self.synced.send_if_modified(|synced| {
-            failed = synced.failed.take();
-            false
-        });
-        if let Some(error) = failed {
-            return Err(LoopError::Sync(error));
-        }
-        mezzo_fault_points::hit!("agent.records.synced");
-        self.outbox.synced(position);
-        Ok(())
-    }
-
     /// Persists and carries out the core's effects, until no more follow.
     fn settle(&mut self) -> Result<(), LoopError> {
         self.received_bytes = 0;
@@ -451,242 +393,6 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Carries out the waiting actions that must not depend on free disk space; see [`full_disk`].
-    fn bypass_full_disk(&mut self) {
-        if !self.outbox.has_reviewed() {
-            self.full_disk = FullDisk::default();
-        }
-        let (mut urgent, mut creations) = (Vec::new(), Vec::new());
-        self.outbox.review(|action| match self.full_disk.decide(action) {
-            Verdict::Wait(action) => Some(action),
-            Verdict::Now(action) => {
-                urgent.push(action);
-                None
-            }
-            Verdict::FailCreation(operation) => {
-                creations.push(operation);
-                None
-            }
-            Verdict::Discard => None,
-        });
-        urgent.into_iter().for_each(|action| self.carry_out(action));
-        for operation in creations {
-            let message = "could not create the volume: the agent's disk is full or too slow; try again later";
-            self.volumes_made(operation, Err(message.to_owned()));
-            self.again = true;
-        }
-    }
-
-    /// Queues an empty write if the store was opened read-only on a full disk. The store asks for a restart by failing
-    /// its queued writes, so an agent that has nothing else to write would miss that request.
-    fn watch_full_store(&self) -> Result<(), LoopError> {
-        if self.agent.records.store().is_full() {
-            let done = self.report_write(Position::NONE);
-            self.agent.records.write(Batch::new(), done).map_err(LoopError::Write)?;
-        }
-        Ok(())
-    }
-
-    fn add_to_batch(&mut self, batch: &mut Batch, mut change: Change) {
-        match &mut change {
-            Change::PutContainer(record) => {
-                self.agent.assign_gpus(record);
-                let agent =
-                    self.agent.core.info().and_then(|info| info.id.clone()).unwrap_or_default();
-                let places = self.agent.containers.paths(
-                    &agent.into(),
-                    &record.framework_id.as_str().into(),
-                    &record.executor_id.as_str().into(),
-                    &record.container_id.as_str().into(),
-                );
-                // Ignore the error for ids that are not valid file names; the launch fails later and reports it.
-                if let Ok(places) = places {
-                    record.sandbox = places.sandbox.to_string_lossy().into_owned();
-                    record.cgroup = places.cgroup;
-                    record.exit_file = places.exit_file;
-                }
-            }
-            Change::DeleteContainer(id) => {
-                self.outbox.push(self.position, Action::Forget(id.clone()));
-            }
-            _ => {}
-        }
-        checkpoint::add(batch, change);
-    }
-
-    /// Returns the callback with which the store reports the write of the batch that ends at `position`.
-    fn report_write(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
-        let synced = self.synced.clone();
-        move |outcome| {
-            synced.send_modify(|synced| match outcome {
-                Ok(()) => synced.position = synced.position.max(position),
-                Err(error) => synced.failed = Some(error),
-            });
-        }
-    }
-
-    /// Hands the unwritten changes to the store, if there are any.
-    fn write(&mut self) -> Result<(), LoopError> {
-        let Some(UnwrittenChanges { changes, sync }) = self.unwritten.take() else { return Ok(()) };
-        mezzo_fault_points::hit!("agent.records.writing");
-        let (batch, position) = (changes.into_batch(), self.position);
-        self.bytes_since_write = 0;
-        let done = self.report_write(position);
-        let records = &self.agent.records;
-        let later = if sync {
-            records.write_synced(batch, done).map_err(LoopError::Write)?;
-            true
-        } else {
-            records.write(batch, done).map_err(LoopError::Write)? == Progress::Held
-        };
-        mezzo_fault_points::hit!("agent.records.written");
-        self.outbox.written(position, later);
-        Ok(())
-    }
-
-    /// Tells the core whether disk space is short, if `message` launches a task or applies an operation. Only those
-    /// messages need the information, so the agent does not have to poll the disk.
-    fn check_disk_space(&mut self, message: &MasterToAgent) {
-        use master_to_agent::Message::{ApplyOperation, RunTask, RunTaskGroup};
-        if !matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_))) {
-            return;
-        }
-        let shortage = self.agent.records.shortage();
-        if shortage.is_some() || self.short {
-            self.short = shortage.is_some();
-            self.input(Input::DiskSpace {
-                shortage: shortage.map(|shortage| shortage.to_string()),
-            });
-        }
-    }
-
-    fn carry_out(&mut self, action: Action) {
-        let effect = match action {
-            Action::Forget(container) => return self.agent.containers.forget(&container),
-            Action::MarkRuntimeDirectory => {
-                return marker::set(self.agent.containers.runtime_dir(), self.agent.id());
-            }
-            Action::Effect(effect) => *effect,
-        };
-        match effect {
-            // `settle_once` writes the records itself, so there is nothing to do here.
-            Effect::Persist(_) => {}
-            Effect::Send { link, message, .. } => {
-                let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
-                    return;
-                };
-                mezzo_fault_points::hit!("agent.master.sending");
-                let core = &self.agent.core;
-                if let Err(error) = handle.send(*message, |framework| core.principal_of(framework))
-                {
-                    tracing::warn!(%error, "closing the link to the master");
-                    self.link = None;
-                }
-            }
-            Effect::CloseLink { link, reason } => {
-                tracing::warn!(reason, "closing the link to the master");
-                self.link.take_if(|(id, _)| *id == link);
-            }
-            Effect::Launch { spec, .. } => {
-                mezzo_fault_points::hit!("agent.launch.recorded");
-                tracing::info!(
-                    framework_id = %spec.framework_id,
-                    executor_id = %spec.executor_id,
-                    container = %spec.container_id,
-                    custom_executor = matches!(spec.workload, Workload::Executor(_)),
-                    "launching a container"
-                );
-                if self.full_disk.launched(&spec.container_id) {
-                    self.outbox.reset_review();
-                }
-                self.agent.containers.launch(*spec);
-            }
-            Effect::Update { container, of: (framework, executor), resources, grant, .. } => {
-                self.agent.containers.update(&container, &framework, &executor, resources, grant);
-            }
-            Effect::ExecutorAnswer { request, result, .. } => {
-                self.executors.answer(request, result);
-            }
-            Effect::ExecutorEvent { stream, event, .. } => {
-                // `send` disconnects an executor whose queue is full. The result can be ignored, because the core
-                // learns of the disconnect through `ExecutorMessage::Gone`.
-                let core = &self.agent.core;
-                self.executors.send(stream, *event, |framework| core.principal_of(framework));
-            }
-            Effect::CloseExecutor { stream, reason, .. } => {
-                tracing::debug!(stream = stream.0, reason, "closing the stream to an executor");
-                self.executors.close(stream);
-            }
-            Effect::Signal { container, signal, .. } => {
-                mezzo_fault_points::hit!("agent.signal.sending");
-                self.agent.containers.signal(&container, signal);
-            }
-            Effect::Destroy { container, .. } => {
-                mezzo_fault_points::hit!("agent.destroy.ordered");
-                self.agent.containers.destroy(&container);
-            }
-            Effect::Check { container, check } => {
-                let kind = check.kind;
-                if !self.agent.containers.check(&container, *check) {
-                    let outcome =
-                        CheckOutcome::Unavailable("the container does not exist".to_owned());
-                    self.input(Input::Container(ContainerEvent::Checked {
-                        container,
-                        kind,
-                        outcome,
-                    }));
-                    self.again = true;
-                }
-            }
-            Effect::MakeVolumes { operation, volumes, .. } => {
-                tracing::info!(%operation, %volumes, "creating persistent volumes");
-                let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
-                    let make = move || disks.make(&volumes).map_err(|error| error.to_string());
-                    self.volume_creator.start(operation, CREATION_TIMEOUT, make)
-                });
-                if let Err(error) = started {
-                    self.volumes_made(operation, Err(error));
-                    self.again = true;
-                }
-            }
-            Effect::RemoveVolumes { volumes, .. } => {
-                tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
-                self.agent.volumes.remove(volumes);
-            }
-            Effect::View(change) => self.show(change),
-            Effect::Left { reason, .. } => self.left = Some(reason),
-        }
-    }
-
-    fn show(&mut self, change: ViewChange) {
-        match &change {
-            ViewChange::Registered(Some(term)) => {
-                mezzo_fault_points::hit!("agent.registered");
-                let agent_id = self.agent.id();
-                tracing::info!(agent_id, term, "registered with the master");
-            }
-            ViewChange::Registered(None) => {
-                tracing::info!("the agent is no longer registered with the master")
-            }
-            ViewChange::TokenKey(secret) => {
-                self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));
-            }
-            ViewChange::Task(task) => {
-                if let Some(status) = &task.status {
-                    tracing::debug!(
-                        framework_id = %task.framework_id,
-                        task_id = %task.task_id,
-                        state = status.state().as_str_name(),
-                        message = status.message(),
-                        "task"
-                    );
-                }
-            }
-            _ => {}
-        }
-        self.agent.view.apply(change);
-    }
-
     /// Waits for the master to close the link, which confirms that the agent has left.
     async fn await_leave_confirmation(&mut self, links: &mut mpsc::Receiver<LinkEvent>) {
         let Some((own, _handle)) = self.link.take() else { return };
@@ -702,31 +408,6 @@ impl EventLoop {
                 "the master did not confirm in time that this agent left the cluster; exiting \
                  anyway, and the master will detect that the agent is gone"
             );
-        }
-    }
-}
-
-fn is_pong(effect: &Effect) -> bool {
-    use agent_to_master::Message::Pong;
-    matches!(effect, Effect::Send { message, .. } if matches!(message.message, Some(Pong(_))))
-}
-
-/// Returns the position of the checkpoint write that must be durable before the effect is carried out.
-fn required_position(effect: &Effect) -> Position {
-    match effect {
-        Effect::Send { after, .. }
-        | Effect::Launch { after, .. }
-        | Effect::Update { after, .. }
-        | Effect::ExecutorAnswer { after, .. }
-        | Effect::ExecutorEvent { after, .. }
-        | Effect::CloseExecutor { after, .. }
-        | Effect::Signal { after, .. }
-        | Effect::Destroy { after, .. }
-        | Effect::MakeVolumes { after, .. }
-        | Effect::RemoveVolumes { after, .. }
-        | Effect::Left { after, .. } => *after,
-        Effect::Persist(_) | Effect::CloseLink { .. } | Effect::Check { .. } | Effect::View(_) => {
-            Position::NONE
         }
     }
 }

@@ -1,0 +1,176 @@
+//! Carries out the core's effects, such as messages, launches and kills.
+
+use mezzo_access::AgentKey;
+use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
+use mezzo_agent_core::{Effect, Input, ViewChange};
+use mezzo_proto::internal::v1::agent_to_master;
+use mezzo_types::{ContainerId, Position};
+
+use crate::checkpoint::marker;
+use crate::event_loop::EventLoop;
+use crate::event_loop::volume_creator::CREATION_TIMEOUT;
+
+/// Work to do once the records it depends on are durable.
+#[derive(Debug)]
+pub(super) enum Action {
+    Effect(Box<Effect>),
+    /// Tell the containerizer to drop its state of this container, because the container's checkpoint record was
+    /// deleted.
+    Forget(ContainerId),
+    /// Write the agent's id to the runtime directory. An agent refuses to start if its store lacks that id.
+    MarkRuntimeDirectory,
+}
+
+impl EventLoop {
+    pub(super) fn carry_out(&mut self, action: Action) {
+        let effect = match action {
+            Action::Forget(container) => return self.agent.containers.forget(&container),
+            Action::MarkRuntimeDirectory => {
+                return marker::set(self.agent.containers.runtime_dir(), self.agent.id());
+            }
+            Action::Effect(effect) => *effect,
+        };
+        match effect {
+            // `settle_once` writes the records itself, so there is nothing to do here.
+            Effect::Persist(_) => {}
+            Effect::Send { link, message, .. } => {
+                let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
+                    return;
+                };
+                mezzo_fault_points::hit!("agent.master.sending");
+                let core = &self.agent.core;
+                if let Err(error) = handle.send(*message, |framework| core.principal_of(framework))
+                {
+                    tracing::warn!(%error, "closing the link to the master");
+                    self.link = None;
+                }
+            }
+            Effect::CloseLink { link, reason } => {
+                tracing::warn!(reason, "closing the link to the master");
+                self.link.take_if(|(id, _)| *id == link);
+            }
+            Effect::Launch { spec, .. } => {
+                mezzo_fault_points::hit!("agent.launch.recorded");
+                tracing::info!(
+                    framework_id = %spec.framework_id,
+                    executor_id = %spec.executor_id,
+                    container = %spec.container_id,
+                    custom_executor = matches!(spec.workload, Workload::Executor(_)),
+                    "launching a container"
+                );
+                if self.full_disk.launched(&spec.container_id) {
+                    self.outbox.reset_review();
+                }
+                self.agent.containers.launch(*spec);
+            }
+            Effect::Update { container, of: (framework, executor), resources, grant, .. } => {
+                self.agent.containers.update(&container, &framework, &executor, resources, grant);
+            }
+            Effect::ExecutorAnswer { request, result, .. } => {
+                self.executors.answer(request, result);
+            }
+            Effect::ExecutorEvent { stream, event, .. } => {
+                // `send` disconnects an executor whose queue is full. The result can be ignored, because the core
+                // learns of the disconnect through `ExecutorMessage::Gone`.
+                let core = &self.agent.core;
+                self.executors.send(stream, *event, |framework| core.principal_of(framework));
+            }
+            Effect::CloseExecutor { stream, reason, .. } => {
+                tracing::debug!(stream = stream.0, reason, "closing the stream to an executor");
+                self.executors.close(stream);
+            }
+            Effect::Signal { container, signal, .. } => {
+                mezzo_fault_points::hit!("agent.signal.sending");
+                self.agent.containers.signal(&container, signal);
+            }
+            Effect::Destroy { container, .. } => {
+                mezzo_fault_points::hit!("agent.destroy.ordered");
+                self.agent.containers.destroy(&container);
+            }
+            Effect::Check { container, check } => {
+                let kind = check.kind;
+                if !self.agent.containers.check(&container, *check) {
+                    let outcome =
+                        CheckOutcome::Unavailable("the container does not exist".to_owned());
+                    self.input(Input::Container(ContainerEvent::Checked {
+                        container,
+                        kind,
+                        outcome,
+                    }));
+                    self.again = true;
+                }
+            }
+            Effect::MakeVolumes { operation, volumes, .. } => {
+                tracing::info!(%operation, %volumes, "creating persistent volumes");
+                let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
+                    let make = move || disks.make(&volumes).map_err(|error| error.to_string());
+                    self.volume_creator.start(operation, CREATION_TIMEOUT, make)
+                });
+                if let Err(error) = started {
+                    self.volumes_made(operation, Err(error));
+                    self.again = true;
+                }
+            }
+            Effect::RemoveVolumes { volumes, .. } => {
+                tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
+                self.agent.volumes.remove(volumes);
+            }
+            Effect::View(change) => self.show(change),
+            Effect::Left { reason, .. } => self.left = Some(reason),
+        }
+    }
+
+    fn show(&mut self, change: ViewChange) {
+        match &change {
+            ViewChange::Registered(Some(term)) => {
+                mezzo_fault_points::hit!("agent.registered");
+                let agent_id = self.agent.id();
+                tracing::info!(agent_id, term, "registered with the master");
+            }
+            ViewChange::Registered(None) => {
+                tracing::info!("the agent is no longer registered with the master")
+            }
+            ViewChange::TokenKey(secret) => {
+                self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));
+            }
+            ViewChange::Task(task) => {
+                if let Some(status) = &task.status {
+                    tracing::debug!(
+                        framework_id = %task.framework_id,
+                        task_id = %task.task_id,
+                        state = status.state().as_str_name(),
+                        message = status.message(),
+                        "task"
+                    );
+                }
+            }
+            _ => {}
+        }
+        self.agent.view.apply(change);
+    }
+}
+
+pub(super) fn is_pong(effect: &Effect) -> bool {
+    use agent_to_master::Message::Pong;
+    matches!(effect, Effect::Send { message, .. } if matches!(message.message, Some(Pong(_))))
+}
+
+/// Returns the position of the checkpoint write that must be durable before the effect is carried out.
+pub(super) fn required_position(effect: &Effect) -> Position {
+    match effect {
+        Effect::Send { after, .. }
+        | Effect::Launch { after, .. }
+        | Effect::Update { after, .. }
+        | Effect::ExecutorAnswer { after, .. }
+        | Effect::ExecutorEvent { after, .. }
+        | Effect::CloseExecutor { after, .. }
+        | Effect::Signal { after, .. }
+        | Effect::Destroy { after, .. }
+        | Effect::MakeVolumes { after, .. }
+        | Effect::RemoveVolumes { after, .. }
+        | Effect::Left { after, .. } => *after,
+        Effect::Persist(_) | Effect::CloseLink { .. } | Effect::Check { .. } | Effect::View(_) => {
+            Position::NONE
+        }
+    }
+}
