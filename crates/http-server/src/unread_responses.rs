@@ -24,7 +24,7 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
 /// Estimated memory that a request takes while its handler runs, in addition to [`STREAM_BYTES`]. It is counted from
 /// the request's first poll until its response starts.
-pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
+pub(crate) const ANSWERING_BYTES: usize = 28 * 1024;
 
 /// Estimated memory that each concurrent stream leaves behind until its connection closes, because the tables of the
 /// HTTP/2 library never shrink.

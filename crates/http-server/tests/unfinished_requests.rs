@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const MEMORY_LIMIT: usize = 2 * 1024 * 1024;
 /// Number of streams that fit in [`MEMORY_LIMIT`] if their requests are tiny.
-const STREAMS: usize = 100;
+const STREAMS: usize = 56;
 
 /// The HTTP/2 preface with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -124,7 +124,7 @@ async fn closes_a_connection_with_many_unfinished_small_messages() {
 /// Regression test: bodies that were just small enough to be exempt from the budget took 900 MB of a master.
 #[tokio::test]
 async fn closes_a_connection_with_many_unfinished_small_bodies() {
-    let requests = [PREFACE, &unfinished_posts("/upload", b"", &[b'x'; 10_000])].concat();
+    let requests = [PREFACE, &unfinished_posts("/upload", b"", &[b'x'; 15_000])].concat();
     wait_for_closes(&mut [send(start_server(MEMORY_LIMIT).await, &requests).await], 1).await;
 }
 
