@@ -105,3 +105,26 @@ async fn agent_starts_without_free_inodes() {
     let logs = attack.cluster.logs();
     assert!(logs.contains("opened the store read-only"), "{logs}");
 }
+
+/// A new agent cannot store the id that it receives. It must not write that id to its runtime directory either, or its
+/// next start would fail because the two disagree.
+#[test]
+fn new_agent_restarts_after_it_registered_on_a_full_disk() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(Options::default())?;
+    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL)?;
+    // Start the master once, so that it has an address.
+    cluster.start_master()?;
+    cluster.kill_master()?;
+    cluster.start_agent_alone()?;
+    cluster.kill_agent()?;
+    disk.use_up_inodes()?;
+
+    cluster.start_master()?;
+    cluster.start_agent_alone()?;
+    cluster.wait("the agent to register", |cluster| {
+        let metrics = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
+        metrics.contains("\"slave/registered\":1").then_some(())
+    })?;
+    cluster.kill_agent()?;
+    cluster.start_agent_alone()
+}

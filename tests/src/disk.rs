@@ -78,6 +78,17 @@ impl Disk {
         file.sync_all().context("cannot fill the disk")
     }
 
+    /// Creates empty files until no inode is free.
+    pub fn use_up_inodes(&self) -> Result<()> {
+        let directory = self.mounted.join("inodes");
+        fs::create_dir(&directory).context("cannot use up the inodes")?;
+        let mut number = 0;
+        while File::create(directory.join(number.to_string())).is_ok() {
+            number += 1;
+        }
+        Ok(())
+    }
+
     /// Frees the space that [`Disk::fill`] used.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.filler()).context("cannot remove the file that fills the disk")

@@ -112,6 +112,9 @@ fn is_reregistration(message: &AgentToMaster) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use mezzo_agent_container::{ContainerSpec, Workload};
     use mezzo_proto::v1::executor::event;
     use mezzo_types::{Position, Resources};
 
@@ -148,6 +151,30 @@ mod tests {
         let make = Effect::MakeVolumes { operation, volumes, after: Position(1) };
         let verdict = FullDisk::default().decide(Action::Effect(Box::new(make)));
         assert!(matches!(verdict, Verdict::FailCreation(failed) if failed == operation));
+    }
+
+    /// A kill that overtook the launch would find no container, and the task would then start and keep running.
+    #[test]
+    fn kill_waits_only_for_the_launch_of_its_own_container() {
+        let spec = Box::new(ContainerSpec {
+            container_id: "new".into(),
+            agent_id: "a".into(),
+            framework_id: "f".into(),
+            framework: Arc::default(),
+            executor_id: "e".into(),
+            workload: Workload::Task(Arc::default()),
+            user: "nobody".to_owned(),
+            resources: Resources::default(),
+        });
+        let (mut full, after) = (FullDisk::default(), Position(1));
+        let launch = Action::Effect(Box::new(Effect::Launch { spec, after }));
+        let kill =
+            |id: &str| Action::Effect(Box::new(Effect::Destroy { container: id.into(), after }));
+        assert!(matches!(full.decide(launch), Verdict::Wait(_)));
+        assert!(matches!(full.decide(kill("new")), Verdict::Wait(_)));
+        assert!(matches!(full.decide(kill("running")), Verdict::Now(_)));
+        assert!(full.launched(&"new".into()));
+        assert!(matches!(full.decide(kill("new")), Verdict::Now(_)));
     }
 
     #[test]
