@@ -58,14 +58,6 @@ fn request_line(method: u8, path: &str) -> Vec<u8> {
     [&[method, 0x86, 4, path.len() as u8], path.as_bytes(), b"\x01\x09localhost"].concat()
 }
 
-/// Encodes [`STREAMS`] POST requests that never end.
-fn unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> Vec<u8> {
-    let head = [&request_line(POST, path), headers].concat();
-    let post =
-        |request| [frame(HEADERS, END_HEADERS, request, &head), frame(DATA, 0, request, body)];
-    (0..STREAMS).flat_map(post).flatten().collect()
-}
-
 /// Encodes a complete `GET /`.
 fn get_root(request: usize) -> Vec<u8> {
     frame(HEADERS, END_HEADERS | END_STREAM, request, &request_line(GET, "/"))
@@ -90,42 +82,51 @@ async fn read_answers(stream: &mut TcpStream, count: usize) -> bool {
     true
 }
 
-/// Waits until the server has closed `count` of the connections.
-async fn wait_for_closes(streams: &mut [TcpStream], count: usize) {
-    let closed = async |stream: &mut TcpStream| stream.read_to_end(&mut Vec::new()).await.ok();
-    let closes = streams.iter_mut().map(closed).collect::<FuturesUnordered<_>>().take(count);
-    timeout(TEST_TIMEOUT, closes.count()).await.expect("the server should close connections");
+/// Sends [`STREAMS`] POST requests that never end, and then `GET /`. Returns whether the server answers that request.
+async fn survives_unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> bool {
+    // Wait for a first response. By then, the server has enlarged the connection's flow control window.
+    let mut peer = send(start_server(MEMORY_LIMIT).await, &[PREFACE, &get_root(0)].concat()).await;
+    assert!(read_answers(&mut peer, 1).await);
+    let head = [&request_line(POST, path), headers].concat();
+    for request in 1..=STREAMS {
+        let post = [frame(HEADERS, END_HEADERS, request, &head), frame(DATA, 0, request, body)];
+        // The server may close the connection at any time.
+        let _ = peer.write_all(&post.concat()).await;
+    }
+    // The server may answer a request just before it closes the connection, so ask twice.
+    for request in [STREAMS + 1, STREAMS + 2] {
+        let _ = peer.write_all(&get_root(request)).await;
+        if !read_answers(&mut peer, 1).await {
+            return false;
+        }
+    }
+    true
 }
 
 /// Shows that the tests below exceed the limit through their headers and bodies, not through their number of streams.
 #[tokio::test]
 async fn keeps_a_connection_with_tiny_unfinished_requests() {
-    let requests = [PREFACE, &unfinished_posts("/upload", b"", b"{"), &get_root(STREAMS)].concat();
-    let mut peer = send(start_server(MEMORY_LIMIT).await, &requests).await;
-    assert!(read_answers(&mut peer, 1).await);
+    assert!(survives_unfinished_posts("/upload", b"", b"{").await);
+    assert!(survives_unfinished_posts("/mezzo.v1.Test/Connect", GRPC, b"\0\0\0\0\x09").await);
 }
 
 /// Regression test: requests with many tiny headers made a master use four times its memory limit.
 #[tokio::test]
-async fn closes_a_connection_whose_requests_hold_large_headers() {
+async fn closes_a_connection_whose_requests_hold_many_headers() {
     // Each byte repeats `accept-encoding: gzip, deflate`, entry 16 of the static HPACK table.
-    let requests = [PREFACE, &unfinished_posts("/upload", &[0x90; 95], b"{")].concat();
-    wait_for_closes(&mut [send(start_server(MEMORY_LIMIT).await, &requests).await], 1).await;
-}
-
-#[tokio::test]
-async fn closes_a_connection_with_many_unfinished_small_messages() {
-    // The prefix announces a gRPC message of 60,000 bytes.
-    let posts = unfinished_posts("/mezzo.v1.Test/Connect", GRPC, b"\0\0\0\xea\x60");
-    let peer = send(start_server(MEMORY_LIMIT).await, &[PREFACE, &posts].concat()).await;
-    wait_for_closes(&mut [peer], 1).await;
+    assert!(!survives_unfinished_posts("/upload", &[0x90; 95], b"{").await);
 }
 
 /// Regression test: bodies that were just small enough to be exempt from the budget took 900 MB of a master.
 #[tokio::test]
 async fn closes_a_connection_with_many_unfinished_small_bodies() {
-    let requests = [PREFACE, &unfinished_posts("/upload", b"", &[b'x'; 15_000])].concat();
-    wait_for_closes(&mut [send(start_server(MEMORY_LIMIT).await, &requests).await], 1).await;
+    assert!(!survives_unfinished_posts("/upload", b"", &[b'x'; 15_000]).await);
+}
+
+#[tokio::test]
+async fn closes_a_connection_with_many_unfinished_small_messages() {
+    // The prefix announces a gRPC message of 60,000 bytes.
+    assert!(!survives_unfinished_posts("/mezzo.v1.Test/Connect", GRPC, b"\0\0\0\xea\x60").await);
 }
 
 /// Regression test: each connection opened a thousand streams, read all responses, and then stayed idle. The stream
@@ -147,5 +148,7 @@ async fn closes_idle_connections_with_large_stream_tables() {
         assert!(is_answered || number > 0, "a single burst should be answered");
         peers.push(peer);
     }
-    wait_for_closes(&mut peers, 1).await;
+    let closed = async |peer: &mut TcpStream| peer.read_to_end(&mut Vec::new()).await.ok();
+    let mut closes = FuturesUnordered::from_iter(peers.iter_mut().map(closed));
+    timeout(TEST_TIMEOUT, closes.next()).await.expect("the server should close a connection");
 }
