@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum bytes of log text per principal in each time window: about a thousand ordinary lines.
 const BYTES_MAX: usize = 256 << 10;
-/// Approximate size of the timestamp, the target and the field names of a line.
+/// Approximate size of the fixed parts of a log line: its timestamp, module name and field names.
 const LINE_BYTES: usize = 128;
 /// Maximum number of principals that get their own log rate limit. The number is capped because, without
 /// authentication, a caller can claim any number of principals.

@@ -24,8 +24,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Creates a queue that holds the batch `first`. The container is launched with that batch's resources, so the
-    /// batch does not wait for a resize.
+    /// Creates a queue with the executor's first batch of tasks. The container starts with the resources of these
+    /// tasks, so they need not wait until it is resized.
     pub(super) fn with_first(first: Batch) -> Self {
         Queue { batches: [(first, 0)].into(), ..Queue::default() }
     }

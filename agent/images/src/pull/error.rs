@@ -46,9 +46,9 @@ pub enum PullError {
     DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
 
     #[error(
-        "the framework's principal uses too many images on this agent: their configurations, users \
-         and groups need more than {} MiB of the agent's memory; use fewer different images at a \
-         time",
+        "the framework's principal uses too many images on this agent: their metadata \
+         (configuration, /etc/passwd and /etc/group) needs more than {} MiB of the agent's memory; \
+         use fewer different images at a time",
         limit_bytes >> 20
     )]
     TooManyImages { limit_bytes: usize },
