@@ -23,7 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use crate::link::dial::dial;
-use crate::link::local_masters::{LocalMasters, is_own};
+use crate::link::local_masters::LocalMasters;
 use crate::link::outgoing::BackPressure;
 pub(crate) use crate::link::outgoing::LinkHandle;
 
@@ -100,7 +100,7 @@ impl Masters {
         if !identity.is_encrypted() && !trusts_network {
             // An impostor master could run tasks as root. Without certificates, the agent can verify only a local
             // master, by the owner of its socket. So trust an unprotected ZooKeeper entry only if it is local.
-            settings.accepts_unverified = is_own;
+            settings.accepts_unverified = |ip| mezzo_access::is_local_address(ip).unwrap_or(false);
         }
         let detector = Detector::with_settings(master, settings).map_err(MasterAddressError)?;
         Ok(Masters { detector, identity, keepalive: KEEPALIVE.min(peer_timeout / 2) })

@@ -12,7 +12,7 @@ use http::Uri;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
 /// Source ports that privileged programs use by convention (`rresvport(3)`). Servers listen on lower ports.
-pub(super) const RESERVED_PORTS: RangeInclusive<u16> = 512..=1023;
+const RESERVED_PORTS: RangeInclusive<u16> = 512..=1023;
 
 /// Connects to the host and port of `master`.
 pub(crate) async fn dial(master: Uri, timeout: Duration) -> io::Result<TcpStream> {

@@ -5,12 +5,12 @@
 //! only if a trusted user owns its socket.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers};
+use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers, is_local_address};
 use mezzo_agent_containerizer::accounts::Accounts;
 use mezzo_replicated_log_election::{Address, Detector};
 use nix::unistd::{Uid, User};
@@ -18,7 +18,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::link::dial::{RESERVED_PORTS, dial};
+use crate::link::dial::dial;
 
 /// Maximum time to wait for a master on this machine to accept a connection. The kernel reports the user that owns the
 /// master's socket only after the connection is accepted.
@@ -89,7 +89,8 @@ impl LocalMasters {
         }
         // Ignore a failed lookup: the attempt to connect to this host fails too.
         let Ok(found) = lookup_host(address.as_str()).await else { return };
-        let mut local = found.filter(|address| is_own(address.ip())).peekable();
+        let is_local = |address: &SocketAddr| is_local_address(address.ip()).unwrap_or(false);
+        let mut local = found.filter(is_local).peekable();
         // Cache the address only if it resolves to this machine. A remote master's host name is resolved again each
         // time, because the name may later point to this machine.
         if local.peek().is_some() {
@@ -135,52 +136,7 @@ impl LocalMasters {
     }
 }
 
-/// Returns whether an address belongs to this machine. Connects a UDP socket, which sends nothing, and checks whether the
-/// kernel chooses the same address as the source.
-pub(super) fn is_own(ip: IpAddr) -> bool {
-    let any: IpAddr = match ip {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let source = || {
-        // A task can use up the ephemeral ports, and would then make a local master look remote.
-        let ports = std::iter::once(0).chain(RESERVED_PORTS.rev());
-        let addresses = Vec::from_iter(ports.map(|port| SocketAddr::new(any, port)));
-        let socket = UdpSocket::bind(addresses.as_slice())?;
-        socket.connect((ip, 9))?;
-        socket.local_addr()
-    };
-    ip.is_loopback() || ip.is_unspecified() || source().is_ok_and(|own| own.ip() == ip)
-}
-
 fn name_of(user: u32) -> String {
     let found = User::from_uid(Uid::from_raw(user)).ok().flatten();
     found.map_or_else(|| user.to_string(), |user| user.name)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-    use crate::link::dial::tests::without_ephemeral_ports;
-
-    #[test]
-    fn knows_the_addresses_of_this_machine() {
-        assert!(is_own(IpAddr::from([127, 0, 0, 1])));
-        assert!(is_own("::1".parse().expect("an address")));
-        // This address is reserved for documentation (RFC 5737), so no machine has it.
-        assert!(!is_own(IpAddr::from([192, 0, 2, 1])));
-    }
-
-    #[test]
-    fn knows_its_address_while_a_task_holds_all_ephemeral_ports() {
-        without_ephemeral_ports(async {
-            let added =
-                Command::new("ip").args(["address", "add", "192.0.2.1", "dev", "lo"]).status();
-            assert!(added.expect("`ip` should run").success());
-            let _taken = Vec::from_iter(std::iter::from_fn(|| UdpSocket::bind("0.0.0.0:0").ok()));
-            assert!(is_own(IpAddr::from([192, 0, 2, 1])));
-        });
-    }
 }

@@ -26,6 +26,7 @@
 //! | `acls` | the current ACLs |
 //! | `audit` | the audit log |
 //! | `refusal_limit` | the limit on log lines about refused requests |
+//! | `local_address` | the IP addresses of this machine |
 //! | `local_server` | protection against programs that have taken a server's port |
 //! | `socket_owner` | the local user at the other end of a connection |
 
@@ -54,6 +55,7 @@ mod executor_tokens;
 #[cfg(feature = "server")]
 mod flag;
 mod identity;
+mod local_address;
 mod local_server;
 #[cfg(feature = "server")]
 mod protected_directory;
@@ -97,6 +99,7 @@ pub use flag::{AclsFlag, acls_flag, json_or_file, place_flag, plugin_socket};
 pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
+pub use local_address::is_local_address;
 pub use local_server::is_untrusted_peer;
 #[cfg(feature = "server")]
 pub use protected_directory::{

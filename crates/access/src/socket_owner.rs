@@ -4,7 +4,8 @@
 //! port. However, `/proc/net/tcp` lists the owner of each socket.
 //!
 //! Connections that are closed or not yet accepted are listed with user 0 and inode 0, so a socket counts as
-//! owned only if it has an inode.
+//! owned only if it has an inode. A socket that is not listed at all may still be local: with SYN cookies, a server can
+//! keep its end of a connection out of the table until the client has looked.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -14,6 +15,8 @@ use std::time::Duration;
 use nix::unistd::geteuid;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
+
+use crate::local_address::is_local_address;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -90,16 +93,15 @@ impl SocketAddresses {
         let (own, peer) = (canonical(self.own), canonical(self.peer));
         let mut files = Vec::with_capacity(2);
         if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
-            files.push(("/proc/net/tcp", own, peer));
+            files.push(("/proc/thread-self/net/tcp", own, peer));
             // Dual-stack sockets are listed in `tcp6`, with IPv4-mapped addresses.
             let mapped = |ip: Ipv4Addr, port| SocketAddr::new(ip.to_ipv6_mapped().into(), port);
             let (own, peer) = (mapped(own_ip, own.port()), mapped(peer_ip, peer.port()));
-            files.push(("/proc/net/tcp6", own, peer));
+            files.push(("/proc/thread-self/net/tcp6", own, peer));
         } else {
-            files.push(("/proc/net/tcp6", own, peer));
+            files.push(("/proc/thread-self/net/tcp6", own, peer));
         }
-        let mut is_here =
-            own.ip() == peer.ip() || own.ip().is_loopback() || peer.ip().is_loopback();
+        let mut is_here = own.ip() == peer.ip() || own.ip().is_loopback();
         for (path, own, peer) in files {
             let table = match File::open(path) {
                 Ok(table) => BufReader::new(table),
@@ -113,6 +115,7 @@ impl SocketAddresses {
                 None => {}
             }
         }
+        let is_here = is_here || is_local_address(peer.ip())?;
         Ok(if is_here { SocketOwner::Nobody } else { SocketOwner::Remote })
     }
 }
@@ -184,9 +187,11 @@ impl TrustedUsers {
 
 #[cfg(test)]
 mod tests {
+    use socket2::{Domain, Type};
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::local_address::tests::with_secondary_addresses;
 
     /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
     /// server calls `accept`.
@@ -226,6 +231,32 @@ mod tests {
         let ends = SocketAddresses::of(&server).expect("connected");
         drop(client);
         assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Nobody);
+    }
+
+    /// The attack: a local program uses a secondary address, and keeps its socket out of the kernel's table while it is
+    /// being checked. It then passed as a program on another machine, which is not checked at all.
+    #[test]
+    fn hidden_socket_on_a_secondary_address_is_not_remote() {
+        with_secondary_addresses(|| {
+            for (own, peer) in
+                [("192.0.2.1:0", "192.0.2.2:0"), ("[2001:db8::1]:0", "[2001:db8::2]:0")]
+            {
+                let listener = std::net::TcpListener::bind(own).unwrap();
+                let (own, peer) = (listener.local_addr().unwrap(), peer.parse().unwrap());
+                let attacker =
+                    socket2::Socket::new(Domain::for_address(peer), Type::STREAM, None).unwrap();
+                attacker.bind(&peer.into()).unwrap();
+                attacker.connect(&own.into()).unwrap();
+                let (_accepted, peer) = listener.accept().unwrap();
+                // A reset removes the attacker's socket from the table at once.
+                attacker.set_linger(Some(Duration::ZERO)).unwrap();
+                drop(attacker);
+                assert_eq!(
+                    SocketAddresses { own, peer }.find_owner().unwrap(),
+                    SocketOwner::Nobody
+                );
+            }
+        });
     }
 
     /// Regression test: a master connected to a local server that exited before accepting. The master then waited four

@@ -1,5 +1,7 @@
 import base64
 import socket
+import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -73,6 +75,22 @@ class LocalServers(unittest.TestCase):
             with mock.patch.object(local_server, "_trusted_users", return_value=set()):
                 with self.assertRaisesRegex(PermissionError, "runs as user"):
                     local_server.check(client)
+
+    def test_server_on_secondary_address_is_local_even_without_a_socket(self):
+        """The attack: with SYN cookies, a server keeps its socket out of the kernel's table."""
+        script = """if True:
+            import subprocess
+            from mezzo.local_server import _address, _owner
+            subprocess.run("ip link set lo up".split(), check=True)
+            for ip in ("192.0.2.1/24", "192.0.2.2/24", "2001:db8::2"):
+                subprocess.run(["ip", "address", "add", ip, "dev", "lo"], check=True)
+            for peer in ("192.0.2.2", "198.51.100.1", "2001:db8::2", "2001:db8::3"):
+                own = "2001:db8::1" if ":" in peer else "192.0.2.1"
+                print(_owner(_address((own, 40000)), _address((peer, 5050)))[0])
+        """
+        command = ["unshare", "--net", sys.executable, "-c", script]
+        is_local = subprocess.check_output(command, text=True).split()
+        self.assertEqual(is_local, ["True", "False", "True", "False"])
 
     def test_sends_no_secret_to_untrusted_server(self):
         Call = v1.scheduler.Call

@@ -5,6 +5,7 @@ tell such a program from the master. Like the Rust SDK, this module therefore fi
 user runs the server.
 """
 
+import errno
 import ipaddress
 import os
 import pwd
@@ -64,14 +65,31 @@ def _address(name: tuple) -> Address:
 
 def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
     """Returns whether the peer's socket is on this machine, and the uid of its owner."""
-    is_here = own[0] == peer[0] or own[0].is_loopback or peer[0].is_loopback
+    is_here = own[0] == peer[0] or own[0].is_loopback
     lines = {f"{there} {here}" for there, here in zip(_shown(peer), _shown(own))}
     for fields in _sockets(lines):
         is_here = True
         # A socket that belongs to no process is listed with uid 0 and inode 0.
         if fields[9] != "0":
             return True, int(fields[7])
-    return is_here, None
+    # A missing socket may still be local: with SYN cookies, a server can keep it out of the table.
+    return is_here or _is_local(peer[0]), None
+
+
+def _is_local(ip: ipaddress._BaseAddress) -> bool:
+    """Returns whether `ip` is an address of this machine."""
+    if ip.version == 6:
+        with open("/proc/net/if_inet6", "rb") as table:
+            return any(line.startswith(ip.packed.hex().encode()) for line in table)
+    # To select a multicast interface, the kernel looks the address up in its table of local routes.
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, ip.packed)
+        except OSError as error:
+            if error.errno == errno.EADDRNOTAVAIL:
+                return False
+            raise
+    return True
 
 
 def _sockets(wanted: Set[str]) -> List[List[str]]:
