@@ -277,11 +277,13 @@ mod tests {
 
     #[test]
     fn sockets_of_other_machines_are_not_found() {
-        let ends = SocketAddresses {
-            own: "192.0.2.1:5050".parse().expect("an address"),
-            peer: "192.0.2.2:40000".parse().expect("an address"),
-        };
-        assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Remote);
+        with_secondary_addresses(|| {
+            let ends = SocketAddresses {
+                own: "192.0.2.1:5050".parse().expect("an address"),
+                peer: "198.51.100.1:40000".parse().expect("an address"),
+            };
+            assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Remote);
+        });
     }
 
     #[test]
