@@ -9,7 +9,7 @@ use futures::stream::{Stream, StreamExt};
 use http::header::AUTHORIZATION;
 use mezzo_access::{ConnectionPrincipal, ExecutorClaims};
 use mezzo_agent_core::{ExecutorAnswer, ExecutorRefusal, validate_call};
-use mezzo_http_server::{BufferedBody, Messages, send_messages};
+use mezzo_http_server::{BufferedBody, MemoryGuard, Messages, QueuedErrors, send_messages};
 use mezzo_proto::grpc::decode;
 use mezzo_proto::v1::executor::{Call, CallResult, ConnectRequest, call};
 use tokio::sync::{mpsc, oneshot};
@@ -81,10 +81,11 @@ impl Api {
             })?;
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let taken = CallResult { seq: first.seq, code: 200, message: String::new() };
-        results.try_send(taken).map_err(|error| Status::internal(error.to_string()))?;
+        results.try_send((taken, None)).map_err(|error| Status::internal(error.to_string()))?;
         // The event stream owns `ended`. When the stream ends or is dropped, `over` resolves and `read_calls` stops.
         let (ended, over) = oneshot::channel::<()>();
-        tokio::spawn(read_calls(calls, self.clone(), claims, over, results));
+        let errors = QueuedErrors::of(&extensions);
+        tokio::spawn(read_calls(calls, self.clone(), claims, over, results, errors));
         let events = executor::events(subscription).map(|event| RawResponse {
             event: Some(executor::encode(&event, Encoding::Protobuf)),
             result: None,
@@ -92,7 +93,7 @@ impl Api {
         let end = futures::stream::once(async move { drop(ended) });
         let events = events.chain(end.filter_map(|()| std::future::ready(None::<RawResponse>)));
         let results = ReceiverStream::new(receiver)
-            .map(|result| RawResponse { event: None, result: Some(result) });
+            .map(|(result, _)| RawResponse { event: None, result: Some(result) });
         Ok(send_messages(futures::stream::select(events, results).map(Ok)))
     }
 
@@ -135,7 +136,8 @@ async fn read_calls(
     api: Api,
     claims: Option<ExecutorClaims>,
     mut over: oneshot::Receiver<()>,
-    results: mpsc::Sender<CallResult>,
+    results: mpsc::Sender<(CallResult, Option<MemoryGuard>)>,
+    errors: QueuedErrors,
 ) {
     loop {
         // Both branches are cancel-safe: a partly read message stays in `calls`.
@@ -152,7 +154,8 @@ async fn read_calls(
         // Release the memory reserved for this call before sending its result, because `send` waits indefinitely if the
         // executor reads no results.
         calls.release();
-        if results.send(CallResult { seq, code, message }).await.is_err() {
+        let memory = errors.count(&message);
+        if results.send((CallResult { seq, code, message }, memory)).await.is_err() {
             return;
         }
     }

@@ -17,9 +17,10 @@ use crate::connection_permit::ConnectionPermit;
 use crate::control_frames::ControlFrames;
 use crate::limits::Limits;
 use crate::metered_socket::MeteredSocket;
-use crate::request_memory::MemoryGauge;
+use crate::request_frames::RequestFrames;
 use crate::stream_pacer::StreamPacer;
-use crate::unread_responses::ConnectionMemory;
+use crate::unread_data::UnreadData;
+use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
@@ -43,6 +44,7 @@ pub(crate) struct Connection {
     permit: Arc<ConnectionPermit>,
     reading: ReadState,
     control_frames: ControlFrames,
+    request_frames: RequestFrames,
     pacer: StreamPacer,
     read_deadline: Deadline,
     write_deadline: Deadline,
@@ -97,6 +99,7 @@ impl Connection {
         limits: Limits,
         permit: Arc<ConnectionPermit>,
         memory: Arc<ConnectionMemory>,
+        unread_data: Arc<UnreadData>,
     ) -> Connection {
         let reading = ReadState { head: 0, first: [0; HTTP2.len()], length: 0, requests: 0 };
         let mut read_deadline = Deadline::default();
@@ -108,6 +111,7 @@ impl Connection {
             permit,
             reading,
             control_frames: ControlFrames::new(now),
+            request_frames: RequestFrames::new(unread_data),
             pacer: StreamPacer::default(),
             read_deadline,
             write_deadline: Deadline::default(),
@@ -118,7 +122,7 @@ impl Connection {
     /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the bytes received so
     /// far plus `room` bytes of free space. Without this count, peers could exhaust memory with large requests that
     /// they never finish.
-    fn count_incomplete(&mut self, room: usize) {
+    fn count_incomplete(&self, room: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
         self.incomplete.set(room + if is_head { self.reading.head } else { 0 });
     }
@@ -196,6 +200,9 @@ impl AsyncRead for Connection {
             return Poll::Ready(Err(io::Error::other(
                 "the peer sent too many HTTP/2 control frames, such as pings",
             )));
+        }
+        if this.may_be_http2() {
+            this.request_frames.received(new)?;
         }
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
         // belong to a request: they may acknowledge a ping, for example.
@@ -294,7 +301,8 @@ mod tests {
         let (memory, permit) =
             (UnreadResponses::new(limits.unread).connection(), limiter.admit().unwrap());
         let stream = MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&memory));
-        let mut connection = Connection::new(Either::Left(stream), limits, permit, memory);
+        let data = UnreadData::new(Arc::clone(&memory));
+        let mut connection = Connection::new(Either::Left(stream), limits, permit, memory, data);
         // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout of `Connection` and
         // not from the kernel.
         let error = loop {

@@ -70,8 +70,8 @@ impl ControlFrames {
 
     /// Scans received bytes. Returns whether the peer has exceeded the limit.
     pub(crate) fn received(&mut self, now: Instant, mut bytes: &[u8]) -> bool {
-        while let Some(kind) = self.scanner.next(&mut bytes) {
-            let is_allowed = match kind {
+        while let Some(frame) = self.scanner.next(&mut bytes) {
+            let is_allowed = match frame.kind {
                 DATA | CONTINUATION => true,
                 HEADERS => {
                     self.allow_updates(UPDATES_PER_REQUEST);

@@ -12,6 +12,15 @@ pub(crate) const HEADERS: u8 = 1;
 pub(crate) const WINDOW_UPDATE: u8 = 8;
 pub(crate) const CONTINUATION: u8 = 9;
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FrameHeader {
+    /// The frame type, such as [`DATA`].
+    pub(crate) kind: u8,
+    /// Length of the payload in bytes.
+    pub(crate) length: usize,
+    pub(crate) stream: u32,
+}
+
 /// Finds the HTTP/2 frame headers in the bytes that one connection receives, also across several reads.
 #[derive(Debug)]
 pub(crate) struct FrameScanner {
@@ -29,9 +38,9 @@ impl Default for FrameScanner {
 }
 
 impl FrameScanner {
-    /// Consumes `bytes` up to the end of the next frame header, and returns the frame's type. Returns `None` if `bytes`
+    /// Consumes `bytes` up to the end of the next frame header, and returns that header. Returns `None` if `bytes`
     /// ends before the header is complete.
-    pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<u8> {
+    pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
         let part = (HEAD_BYTES - self.arrived).min(bytes.len() - skipped);
@@ -41,9 +50,11 @@ impl FrameScanner {
         if self.arrived < HEAD_BYTES {
             return None;
         }
-        let [high, middle, low, kind, ..] = self.head;
+        let [high, middle, low, kind, _flags, stream @ ..] = self.head;
         self.arrived = 0;
         self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;
-        Some(kind)
+        // The highest bit is reserved, and not part of the stream id.
+        let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
+        Some(FrameHeader { kind, length: self.skip, stream })
     }
 }

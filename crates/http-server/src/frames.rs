@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use tonic::Status;
 
 use crate::budget::{Budget, Charge};
 use crate::connection_limiter::lock;
 use crate::limits::Limits;
 use crate::partial_body::{AbortReason, PartialBody};
-use crate::request_memory::MemoryGauge;
+use crate::unread_responses::MemoryGauge;
 
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -27,7 +27,7 @@ pub(crate) fn takes_one_message(path: &str) -> bool {
 /// A gRPC request body that enforces time and memory limits. Reading fails if the first message does not arrive in
 /// time, if a later message starts but does not finish in time, or if the memory budget is exhausted.
 #[derive(Debug)]
-pub(crate) struct Frames<B = Incoming> {
+pub(crate) struct Frames<B> {
     body: B,
     limits: Limits,
     budget: Budget,
@@ -35,7 +35,7 @@ pub(crate) struct Frames<B = Incoming> {
     /// The timer and memory charge of the message that is arriving. `None` between messages.
     partial: Option<PartialBody>,
     /// Counts the arriving message against the connection's memory, if the message is exempt from the budget.
-    small_message: MemoryGauge,
+    small_message: Arc<MemoryGauge>,
     arrived: MessageCharge,
     /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
     /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
@@ -84,7 +84,7 @@ impl<B> Frames<B> {
         body: B,
         limits: Limits,
         budget: Budget,
-        small_message: MemoryGauge,
+        small_message: Arc<MemoryGauge>,
     ) -> Frames<B> {
         let partial = Some(PartialBody::new(limits.body, budget.clone()));
         let (progress, arrived) = (Progress::default(), MessageCharge::default());
@@ -258,7 +258,7 @@ mod tests {
             false => parts.boxed(),
         };
         let limits = Limits { body: Duration::from_millis(30), ..Limits::new(8) };
-        let gauge = MemoryGauge::for_request(&UnreadResponses::new(limits.unread).connection());
+        let gauge = Arc::new(MemoryGauge::new(UnreadResponses::new(limits.unread).connection(), 0));
         Frames::new(
             "/mezzo.v1.Test/Connect",
             StreamBody::new(stream),

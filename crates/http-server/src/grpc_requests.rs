@@ -7,11 +7,15 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, Request, StatusCode, header};
 use mezzo_access::is_grpc;
 
+/// Returns whether `path` names a gRPC method of a master or an agent.
+pub(crate) fn is_grpc_path(path: &str) -> bool {
+    path.starts_with("/mezzo.") || path.starts_with("/grpc.")
+}
+
 /// Returns an error response if `request` names a gRPC method of a master or an agent, but is not a gRPC request.
 pub(crate) fn grpc_refusal<B>(request: &Request<B>) -> Option<Response> {
     const RULE: &str = "a gRPC method requires POST with Content-Type: application/grpc\n";
-    let path = request.uri().path();
-    if !path.starts_with("/mezzo.") && !path.starts_with("/grpc.") {
+    if !is_grpc_path(request.uri().path()) {
         return None;
     }
     if request.method() != Method::POST {

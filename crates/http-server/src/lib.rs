@@ -15,7 +15,8 @@
 //! | `connection` | a socket with timeouts |
 //! | `control_frames` | the rate limit for HTTP/2 control frames |
 //! | `stream_pacer` | the rate at which HTTP/2 streams are opened |
-//! | `frame_scanner` | HTTP/2 frame headers, for the two modules above |
+//! | `request_frames` | HTTP/2 DATA frames and trailers |
+//! | `frame_scanner` | HTTP/2 frame headers, for the three modules above |
 //! | `serve` | the accept loop |
 //! | `body` | reading a request body within limits |
 //! | `partial_body` | timeouts and memory of incomplete bodies |
@@ -27,6 +28,7 @@
 //! | `stalled_bodies` | reclaiming memory from stalled bodies |
 //! | `unread_responses` | the memory limit for unread responses |
 //! | `request_memory` | headers and small bodies, which count against the same limit |
+//! | `unread_data` | HTTP/2 data that no handler has read, which counts too |
 //! | `response_slots` | the limit on concurrent responses per connection |
 //! | `client_semaphores` | limits on the concurrent requests of each client |
 //! | `heavy_work` | CPU-intensive requests |
@@ -59,6 +61,7 @@ mod outgoing_messages;
 mod page_flags;
 mod partial_body;
 mod query;
+mod request_frames;
 mod request_memory;
 mod requests;
 mod response_headers;
@@ -67,6 +70,7 @@ mod serve;
 mod shares;
 mod stalled_bodies;
 mod stream_pacer;
+mod unread_data;
 mod unread_responses;
 mod web_pages;
 
@@ -85,5 +89,5 @@ pub use outgoing_messages::{attach_messages, send_messages};
 pub use page_flags::PageFlags;
 pub use query::{percent_decoded, query_value};
 pub use serve::serve;
-pub use unread_responses::{MemoryGuard, ResponseMemory};
+pub use unread_responses::{MemoryGuard, QueuedErrors, ResponseMemory};
 pub use web_pages::{PageError, PageRules};

@@ -14,8 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::connection_permit::ConnectionPermit;
-use crate::request_memory::MemoryGauge;
-use crate::unread_responses::ConnectionMemory;
+use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
 /// few small requests therefore count as zero.

@@ -25,20 +25,21 @@ use crate::connection::{ClientStream, Connection};
 use crate::connection_limiter::ConnectionLimiter;
 use crate::connection_permit::{BusyGuard, ConnectionPermit};
 use crate::frames::Frames;
-use crate::grpc_requests::grpc_refusal;
+use crate::grpc_requests::{grpc_refusal, is_grpc_path};
 use crate::heavy_work;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
     PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS,
 };
 use crate::metered_socket::MeteredSocket;
-use crate::request_memory::{MemoryGauge, MeteredBody, head_bytes};
+use crate::request_memory::{TYPICAL_BYTES, request_bytes};
 use crate::requests::{NewRequests, with_requests};
 use crate::response_headers::limit_headers;
 use crate::response_slots::ResponseSlots;
+use crate::unread_data::{TrackedBody, UnreadData};
 use crate::unread_responses::{
-    ANSWERING_BYTES, ConnectionMemory, MemoryGuard, ResponseMemory, STREAM_BYTES, UnreadResponses,
-    UnsentChunk,
+    ANSWERING_BYTES, ConnectionMemory, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
+    UnreadResponses, UnsentChunk,
 };
 use crate::web_pages::PageRules;
 
@@ -141,18 +142,20 @@ pub async fn serve(
                 }
                 Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
+            let (memory, data) = (Arc::clone(&unread), UnreadData::new(Arc::clone(&unread)));
             let connection =
-                Connection::new(stream, limits, Arc::clone(&permit), Arc::clone(&unread));
+                Connection::new(stream, limits, Arc::clone(&permit), memory, Arc::clone(&data));
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway(&request));
-                let mut head = MemoryGauge::for_request(&served.unread);
-                head.set(head_bytes(&request));
+                let request_memory = served.gauge();
+                request_memory.set(request_bytes(&request));
+                let request = data.track(request);
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
                 // only this small outer future.
                 async move {
-                    // The headers are freed when the handler returns, even if the response is a long-lived stream.
-                    let _head = head;
+                    // The request is freed when the handler returns, even if the response is a long-lived stream.
+                    let _request_memory = request_memory;
                     Box::pin(ConnectionService::clone(&served).answer(request, underway)).await
                 }
             });
@@ -281,12 +284,19 @@ impl ConnectionService {
         RequestGuard { _busy: self.permit.request(), _stream: self.unread.count_stream(bytes) }
     }
 
+    fn gauge(&self) -> MemoryGauge {
+        MemoryGauge::new(Arc::clone(&self.unread), TYPICAL_BYTES)
+    }
+
     async fn answer(
         self,
-        mut request: Request<Incoming>,
+        mut request: Request<TrackedBody>,
         underway: RequestGuard,
     ) -> Result<Response<ResponseBody>, Infallible> {
         let _answering = self.unread.count(ANSWERING_BYTES);
+        let grpc = is_grpc_path(request.uri().path()) && is_grpc(request.headers());
+        // Keep this gauge until the handler returns, because the handler holds the message longer than the body.
+        let small_message = grpc.then(|| Arc::new(self.gauge()));
         request.extensions_mut().insert(self.permit.authenticated());
         request.extensions_mut().insert(self.priority);
         request.extensions_mut().insert(ResponseMemory(Arc::clone(&self.unread)));
@@ -299,16 +309,14 @@ impl ConnectionService {
         if let Some(ends) = self.ends {
             request.extensions_mut().insert(ends);
         }
-        let grpc = is_grpc(request.headers());
         let (mut parts, body) = request.into_parts();
-        let gauge = MemoryGauge::for_request(&self.unread);
-        let body = match grpc {
-            true => {
+        let body = match small_message.clone() {
+            Some(gauge) => {
                 let frames = Frames::new(parts.uri.path(), body, self.limits, self.budget, gauge);
                 parts.extensions.insert(frames.arrived());
                 Body::new(frames)
             }
-            false => Body::new(MeteredBody::new(body, gauge)),
+            None => Body::new(body),
         };
         let request = Request::from_parts(parts, body);
         let refusal = match self.pages.check(&request, self.is_encrypted) {

@@ -56,9 +56,9 @@ impl StreamPacer {
     pub(crate) fn limit(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
         let mut rest = &buffer.filled()[start..];
         while self.opened < STREAMS_PER_TURN
-            && let Some(kind) = self.scanner.next(&mut rest)
+            && let Some(frame) = self.scanner.next(&mut rest)
         {
-            self.opened += usize::from(kind == HEADERS);
+            self.opened += usize::from(frame.kind == HEADERS);
         }
         self.held.splice(0..0, rest.iter().copied());
         buffer.set_filled(buffer.filled().len() - rest.len());

@@ -197,7 +197,7 @@ impl ConnectionMemory {
 
     /// Returns whether all connections together exceed the limit by more than half. That happens when many connections
     /// grow at once, because a connection that was told to close frees its memory only when its task runs again.
-    pub(crate) fn is_far_over_limit(&self) -> bool {
+    fn is_far_over_limit(&self) -> bool {
         let shared = &self.unread.shared;
         shared.total.load(Ordering::Relaxed) > shared.limit.saturating_add(shared.limit / 2)
     }
@@ -268,6 +268,23 @@ impl ResponseMemory {
     }
 }
 
+/// Counts the error messages that wait in the queue of a response stream, because a client may never read them.
+#[derive(Debug, Clone)]
+pub struct QueuedErrors(Option<ResponseMemory>);
+
+impl QueuedErrors {
+    /// Counts against the connection of the request with these extensions.
+    pub fn of(extensions: &Extensions) -> Self {
+        Self(extensions.get().cloned())
+    }
+
+    /// Counts `message` until the result is dropped. Returns `None` for an empty message.
+    pub fn count(&self, message: &str) -> Option<MemoryGuard> {
+        let ResponseMemory(connection) = self.0.as_ref().filter(|_| !message.is_empty())?;
+        Some(connection.count(message.len()))
+    }
+}
+
 /// Bytes that count towards a connection's memory until this value is dropped.
 #[derive(Debug)]
 pub struct MemoryGuard {
@@ -275,16 +292,44 @@ pub struct MemoryGuard {
     of: Arc<ConnectionMemory>,
 }
 
-impl MemoryGuard {
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-}
-
 impl Drop for MemoryGuard {
     fn drop(&mut self) {
         self.of.backlog.pieces.fetch_sub(1, Ordering::Relaxed);
         self.of.subtract(self.bytes);
+    }
+}
+
+/// A varying number of bytes that count towards a connection's memory until this value is dropped.
+#[derive(Debug)]
+pub(crate) struct MemoryGauge {
+    of: Arc<ConnectionMemory>,
+    /// Values up to this size count as zero, so that ordinary requests do not touch the shared counters.
+    free_bytes: usize,
+    counted: AtomicUsize,
+}
+
+impl MemoryGauge {
+    pub(crate) fn new(of: Arc<ConnectionMemory>, free_bytes: usize) -> Self {
+        Self { of, free_bytes, counted: AtomicUsize::new(0) }
+    }
+
+    /// Counts `bytes` instead of the previous value. Calls must not overlap.
+    pub(crate) fn set(&self, bytes: usize) {
+        let bytes = if bytes > self.free_bytes { bytes } else { 0 };
+        let before = self.counted.swap(bytes, Ordering::Relaxed);
+        self.of.subtract(before.saturating_sub(bytes));
+        self.of.add(bytes.saturating_sub(before));
+    }
+
+    /// Returns whether the gauge counts any bytes while all connections together are far above the memory limit.
+    pub(crate) fn adds_to_overload(&self) -> bool {
+        self.counted.load(Ordering::Relaxed) > 0 && self.of.is_far_over_limit()
+    }
+}
+
+impl Drop for MemoryGauge {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 

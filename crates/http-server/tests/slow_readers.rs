@@ -185,6 +185,9 @@ async fn stalled_uploads_do_not_block_other_requests() {
         // Turn the GET request into a POST request whose body is still to come: clear the frame's END_STREAM flag (byte
         // 4), and set the HPACK entry for `:method: POST` (byte 9).
         (request[4], request[9]) = (4, 0x83);
+        // Add `content-length: 5`, and adjust the frame's length (byte 2).
+        request.extend(b"\x0f\x0d\x015");
+        request[2] += 4;
         request
     };
     let mut requests = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();

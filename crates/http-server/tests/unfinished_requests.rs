@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::body::Body;
+use axum::routing::{any, get, post};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -31,6 +32,11 @@ const END_HEADERS: u8 = 4;
 const GET: u8 = 0x82;
 const POST: u8 = 0x83;
 const GRPC: &[u8] = b"\x0f\x10\x10application/grpc";
+/// HPACK encodings of two `content-length` headers.
+const LENGTH_2: &[u8] = b"\x0f\x0d\x012";
+const LENGTH_60000: &[u8] = b"\x0f\x0d\x0560000";
+
+const CONNECT: &str = "/mezzo.v1.Test/Connect";
 
 /// Starts a server whose timeouts never expire during a test, so that only the memory limit closes connections.
 async fn start_server(memory_limit: usize) -> SocketAddr {
@@ -40,12 +46,24 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
     let router = Router::new()
         .route("/", get(async || "answer"))
         .route("/upload", post(upload))
-        .route("/mezzo.v1.Test/Connect", post(upload));
+        .route("/stalled", any(stall))
+        .route(CONNECT, post(upload))
+        .route("/mezzo.v1.Open/Connect", post(open_stream));
     let never = 10 * TEST_TIMEOUT;
     let limits = Limits { unread: memory_limit, body: never, peer: never, ..Limits::new(1000) };
     let (limiter, budget) = (ConnectionLimiter::new(1000, false), Budget::new(1 << 20));
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
     address
+}
+
+/// Keeps the request's body without reading it.
+async fn stall(_body: Body) {
+    std::future::pending().await
+}
+
+/// Returns a response that never ends, and meanwhile reads and discards the request's body.
+async fn open_stream(body: Body) -> Body {
+    Body::from_stream(body.into_data_stream().filter(|_| std::future::ready(false)))
 }
 
 fn frame(kind: u8, flags: u8, request: usize, payload: &[u8]) -> Vec<u8> {
@@ -82,20 +100,13 @@ async fn read_answers(stream: &mut TcpStream, count: usize) -> bool {
     true
 }
 
-/// Sends [`STREAMS`] POST requests that never end, and then `GET /`. Returns whether the server answers that request.
-async fn survives_unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> bool {
-    // Wait for a first response. By then, the server has enlarged the connection's flow control window.
-    let mut peer = send(start_server(MEMORY_LIMIT).await, &[PREFACE, &get_root(0)].concat()).await;
-    assert!(read_answers(&mut peer, 1).await);
-    let head = [&request_line(POST, path), headers].concat();
-    for request in 1..=STREAMS {
-        let post = [frame(HEADERS, END_HEADERS, request, &head), frame(DATA, 0, request, body)];
-        // The server may close the connection at any time.
-        let _ = peer.write_all(&post.concat()).await;
-    }
-    // The server may answer a request just before it closes the connection, so ask twice.
-    for request in [STREAMS + 1, STREAMS + 2] {
-        let _ = peer.write_all(&get_root(request)).await;
+/// Sends `batches` to a new server, each followed by `GET /`. Returns whether the server keeps the connection open.
+/// The request numbers of a batch must be at least `1000 * its index`, and less than the next multiple of 1000.
+async fn survives(memory_limit: usize, batches: &[Vec<u8>]) -> bool {
+    let mut peer = send(start_server(memory_limit).await, PREFACE).await;
+    // Add an empty batch, because the server may answer a request just before it closes the connection.
+    for (index, batch) in batches.iter().chain([&Vec::new()]).enumerate() {
+        let _ = peer.write_all(&[batch, &get_root(1000 * index + 999)[..]].concat()).await;
         if !read_answers(&mut peer, 1).await {
             return false;
         }
@@ -103,30 +114,88 @@ async fn survives_unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> b
     true
 }
 
+/// Asserts that the memory limit closes the connection, and not a violation of the protocol.
+async fn assert_exceeds_limit(batches: &[Vec<u8>]) {
+    assert!(survives(100 * MEMORY_LIMIT, batches).await, "the requests should be valid");
+    assert!(!survives(MEMORY_LIMIT, batches).await, "the connection should be closed");
+}
+
+/// Encodes a POST request that never ends.
+fn unfinished_post(request: usize, path: &str, headers: &[u8], body: &[u8]) -> Vec<u8> {
+    let head = [&request_line(POST, path), headers].concat();
+    [frame(HEADERS, END_HEADERS, request, &head), frame(DATA, 0, request, body)].concat()
+}
+
+/// Returns one batch of [`STREAMS`] POST requests that never end.
+fn unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> [Vec<u8>; 1] {
+    [(0..STREAMS).flat_map(|request| unfinished_post(request, path, headers, body)).collect()]
+}
+
 /// Shows that the tests below exceed the limit through their headers and bodies, not through their number of streams.
 #[tokio::test]
 async fn keeps_a_connection_with_tiny_unfinished_requests() {
-    assert!(survives_unfinished_posts("/upload", b"", b"{").await);
-    assert!(survives_unfinished_posts("/mezzo.v1.Test/Connect", GRPC, b"\0\0\0\0\x09").await);
+    assert!(survives(MEMORY_LIMIT, &unfinished_posts("/upload", LENGTH_2, b"{")).await);
+    assert!(survives(MEMORY_LIMIT, &unfinished_posts(CONNECT, GRPC, b"\0\0\0\0\x09")).await);
 }
 
 /// Regression test: requests with many tiny headers made a master use four times its memory limit.
 #[tokio::test]
 async fn closes_a_connection_whose_requests_hold_many_headers() {
     // Each byte repeats `accept-encoding: gzip, deflate`, entry 16 of the static HPACK table.
-    assert!(!survives_unfinished_posts("/upload", &[0x90; 95], b"{").await);
+    let headers = [LENGTH_2, &[0x90; 95]].concat();
+    assert_exceeds_limit(&unfinished_posts("/upload", &headers, b"{")).await;
 }
 
 /// Regression test: bodies that were just small enough to be exempt from the budget took 900 MB of a master.
 #[tokio::test]
 async fn closes_a_connection_with_many_unfinished_small_bodies() {
-    assert!(!survives_unfinished_posts("/upload", b"", &[b'x'; 15_000]).await);
+    for headers in [LENGTH_60000, b"", GRPC] {
+        assert_exceeds_limit(&unfinished_posts("/upload", headers, &[0; 500])).await;
+    }
 }
 
 #[tokio::test]
 async fn closes_a_connection_with_many_unfinished_small_messages() {
     // The prefix announces a gRPC message of 60,000 bytes.
-    assert!(!survives_unfinished_posts("/mezzo.v1.Test/Connect", GRPC, b"\0\0\0\xea\x60").await);
+    assert_exceeds_limit(&unfinished_posts(CONNECT, GRPC, b"\0\0\0\xea\x60")).await;
+}
+
+/// Regression test: eight connections with unread responses held 740 MB of a master in request trailers.
+#[tokio::test]
+async fn closes_a_connection_that_sends_request_trailers() {
+    let request = frame(HEADERS, END_HEADERS, 0, &request_line(GET, "/stalled"));
+    let trailers = frame(HEADERS, END_HEADERS | END_STREAM, 0, &[0x90; 95]);
+    assert!(survives(MEMORY_LIMIT, std::slice::from_ref(&request)).await);
+    assert!(!survives(MEMORY_LIMIT, &[[request, trailers].concat()]).await);
+}
+
+/// The attack: each small DATA frame that no handler reads keeps a whole read buffer in memory, because it is followed
+/// by a large frame of an unknown type.
+#[tokio::test]
+async fn closes_a_connection_with_much_unread_data() {
+    let batches = |path| {
+        let pair = [frame(DATA, 0, 0, &[0; 256]), frame(0xf0, 0, 0, &[0; 16_000])].concat();
+        let mut batches = vec![pair.repeat(10); 20];
+        // Open several streams, because a connection with a single response may exceed the limit.
+        batches[0] = (0..4).flat_map(|request| unfinished_post(request, path, b"", b"{")).collect();
+        batches
+    };
+    assert!(
+        survives(MEMORY_LIMIT, &batches("/upload")).await,
+        "data that is read should not count"
+    );
+    assert_exceeds_limit(&batches("/stalled")).await;
+}
+
+/// Agents keep their streams open for ever, so a small leak per stream would exceed the limit in a large cluster.
+#[tokio::test]
+async fn stops_counting_headers_and_messages_of_a_long_lived_stream() {
+    let headers = [GRPC, &[0x90; 95]].concat();
+    let message = [&b"\0\0\0\x0f\xa0"[..], &[0; 4000]].concat();
+    // Each stream counts 4 KiB, so all streams fit only if nothing else remains.
+    let open =
+        |index: usize| unfinished_post(1000 * index, "/mezzo.v1.Open/Connect", &headers, &message);
+    assert!(survives(MEMORY_LIMIT / 2, &Vec::from_iter((0..150).map(open))).await);
 }
 
 /// Regression test: each connection opened a thousand streams, read all responses, and then stayed idle. The stream

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use mezzo_access::Caller;
-use mezzo_http_server::{Budget, Charge, Messages, for_same_connection, send_messages};
+use mezzo_http_server::{
+    Budget, Charge, MemoryGuard, Messages, QueuedErrors, for_same_connection, send_messages,
+};
 use mezzo_master_core::{Answer, Refusal, StreamId};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, CallResult, ConnectResponse, call};
@@ -72,11 +74,42 @@ impl Api {
         let stream = subscription.stream;
         let (results, receiver) = mpsc::channel(CALLS_MAX);
         let taken = CallResult { seq, code: 200, message: String::new() };
-        let taken = results.try_send(taken);
+        let taken = results.try_send((taken, None));
         taken.map_err(|error| Status::internal(error.to_string()))?;
         let (ended, over) = oneshot::channel();
+        let results = Results { queue: results, errors: QueuedErrors::of(request.extensions()) };
         tokio::spawn(for_same_connection(read_calls(calls, self.clone(), stream, over, results)));
         Ok(send_messages(responses(subscription, ended, receiver)))
+    }
+}
+
+/// A result that the client has not read, and the memory of its message.
+type QueuedResult = (CallResult, Option<MemoryGuard>);
+
+/// The queue of results to one client.
+struct Results {
+    queue: mpsc::Sender<QueuedResult>,
+    errors: QueuedErrors,
+}
+
+impl Results {
+    /// Waits until the queue has room for a result. Returns `None` if the stream has ended.
+    async fn reserve(&self) -> Option<ResultSlot> {
+        let permit = self.queue.clone().reserve_owned().await.ok()?;
+        Some(ResultSlot { permit, errors: self.errors.clone() })
+    }
+}
+
+/// Room for one result in the queue to the client.
+struct ResultSlot {
+    permit: mpsc::OwnedPermit<QueuedResult>,
+    errors: QueuedErrors,
+}
+
+impl ResultSlot {
+    fn send(self, result: CallResult) {
+        let memory = self.errors.count(&result.message);
+        self.permit.send((result, memory));
     }
 }
 
@@ -87,8 +120,7 @@ struct PendingCall {
     /// Keeps the call's memory reserved in the global request budget (through the `Handle`) and in the client's own
     /// limit, [`CALLS_KIB`] (through the permit).
     held: (Handle, OwnedSemaphorePermit),
-    /// Capacity that is reserved for this call's result in the channel of results to the client.
-    slot: mpsc::OwnedPermit<CallResult>,
+    slot: ResultSlot,
 }
 
 impl PendingCall {
@@ -107,14 +139,14 @@ impl PendingCall {
 fn responses(
     subscription: Subscription,
     ended: oneshot::Sender<()>,
-    results: mpsc::Receiver<CallResult>,
+    results: mpsc::Receiver<QueuedResult>,
 ) -> Responses {
     let state = (subscription, ended);
     let events = futures::stream::unfold(state, |(mut subscription, ended)| async move {
         let event = subscription.events.recv().await?;
         Some((Outgoing::Event(event), (subscription, ended)))
     });
-    let results = ReceiverStream::new(results).map(Outgoing::Result);
+    let results = ReceiverStream::new(results).map(|(result, _)| Outgoing::Result(result));
     let merged = futures::stream::select(events, results)
         .map(|message| Ok(ConnectResponse { message: Some(message) }));
     Box::pin(merged)
@@ -127,7 +159,7 @@ async fn read_calls(
     api: Api,
     stream: StreamId,
     mut ended: oneshot::Receiver<()>,
-    results: mpsc::Sender<CallResult>,
+    results: Results,
 ) {
     let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
     // Send results as they complete, so that a rate-limited call does not delay other results.
@@ -137,7 +169,7 @@ async fn read_calls(
         // Release the memory budget of the previous call before reserving a slot for the next result. Reserving blocks
         // while the client has too many unread results, so the client could otherwise hold that memory indefinitely.
         calls.release();
-        let Ok(slot) = results.clone().reserve_owned().await else { return };
+        let Some(slot) = results.reserve().await else { return };
         // Both arms are cancel-safe: a partly read message stays in `calls`.
         let request = tokio::select! {
             biased;

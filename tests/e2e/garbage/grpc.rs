@@ -39,9 +39,16 @@ async fn connect(
     address: &str,
     first: RawRequest,
 ) -> Result<(mpsc::Sender<RawRequest>, Streaming<ConnectResponse>), Status> {
+    connect_on(channel(address).await, first).await
+}
+
+async fn connect_on(
+    channel: Channel,
+    first: RawRequest,
+) -> Result<(mpsc::Sender<RawRequest>, Streaming<ConnectResponse>), Status> {
     let (sender, requests) = mpsc::channel(8);
     sender.send(first).await.expect("the call should be sent");
-    let mut grpc = Grpc::new(channel(address).await);
+    let mut grpc = Grpc::new(channel);
     grpc.ready().await.expect("the gRPC channel should be ready");
     let path =
         "/mezzo.v1.scheduler.Scheduler/Connect".parse().expect("the gRPC path should be valid");
@@ -235,4 +242,43 @@ async fn rejects_large_requests_that_hold_only_names() {
     for (method, answer) in [("KillTask", killed), ("Explain", explained), ("Add", added)] {
         assert_eq!(answer.map_err(|status| status.code()), Err(Code::OutOfRange), "{method}");
     }
+}
+
+/// The attack: on each of many streams, a framework causes long error messages and reads none of them.
+#[tokio::test]
+async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result<()> {
+    // Each stream holds almost 1 MiB of results, and the limit is 256 MiB.
+    const STREAMS: usize = 400;
+    const CALLS: usize = 255;
+    let mut cluster = Cluster::prepare(Options::default())?;
+    cluster.start_master()?;
+    let endpoint = Endpoint::from_shared(format!("http://{}", cluster.address()))?;
+    let channel = endpoint.initial_stream_window_size(1).connect().await?;
+    let id = |letter: &str| Some(v1::FrameworkId { value: letter.repeat(2048) });
+    let framework_info = v1::FrameworkInfo { id: id("a"), ..Default::default() };
+    let update = call::UpdateFramework { framework_info, ..Default::default() };
+    let invalid = Call {
+        r#type: Some(call::Type::UpdateFramework as i32),
+        framework_id: id("b"),
+        update_framework: Some(update.into()),
+        ..Default::default()
+    };
+    let invalid = RawRequest { seq: 2, call: invalid.encode_to_vec() };
+    let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
+    let mut streams = Vec::new();
+    let attack = async {
+        for _ in 0..STREAMS {
+            let (calls, results) = connect_on(channel.clone(), first.clone()).await.ok()?;
+            for _ in 0..CALLS {
+                calls.send(invalid.clone()).await.ok()?;
+            }
+            streams.push((calls, results));
+        }
+        Some(())
+    };
+    attack.await;
+    assert!(streams.len() > 100, "only {} streams were opened", streams.len());
+    cluster.wait("the master to close the connection", |cluster| {
+        (cluster.logged(Daemon::Master, "held too much memory") > 0).then_some(())
+    })
 }

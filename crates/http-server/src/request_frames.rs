@@ -1,0 +1,44 @@
+//! Inspects the HTTP/2 frames that carry requests: reports DATA frames, and refuses trailers.
+//!
+//! The `h2` crate keeps the trailers of a request until its stream ends, even if the handler has dropped the body. Two
+//! kilobytes of trailers can decode to 100 KB, and the server cannot see that memory. No API of Mezzo has request
+//! trailers, and gRPC does not allow them.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::frame_scanner::{DATA, FrameScanner, HEADERS};
+use crate::unread_data::UnreadData;
+
+/// Follows the request frames of one connection.
+#[derive(Debug)]
+pub(crate) struct RequestFrames {
+    scanner: FrameScanner,
+    /// The highest stream id that the peer has opened.
+    last_stream: u32,
+    unread: Arc<UnreadData>,
+}
+
+impl RequestFrames {
+    pub(crate) fn new(unread: Arc<UnreadData>) -> Self {
+        Self { scanner: FrameScanner::default(), last_stream: 0, unread }
+    }
+
+    /// Scans received bytes.
+    ///
+    /// # Errors
+    /// The peer has sent trailers, so its connection must be closed.
+    pub(crate) fn received(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let (mut rest, mut data_frames) = (bytes, 0);
+        while let Some(frame) = self.scanner.next(&mut rest) {
+            match frame.kind {
+                DATA if frame.length > 0 => data_frames += 1,
+                HEADERS if frame.stream > self.last_stream => self.last_stream = frame.stream,
+                HEADERS => return Err(io::Error::other("the peer sent HTTP/2 request trailers")),
+                _ => {}
+            }
+        }
+        self.unread.record_received(bytes.len(), data_frames);
+        Ok(())
+    }
+}

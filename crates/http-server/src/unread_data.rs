@@ -1,0 +1,178 @@
+//! Counts the HTTP/2 DATA frames that have arrived, but that no handler has read yet.
+//!
+//! A client can stop the handler of a stream by not reading its responses, and then fill the flow control window. The
+//! `h2` crate keeps each frame as a slice of its read buffer, so even a small frame can keep a whole buffer in memory.
+//! hyper does not report these frames. This module therefore compares the frames on the socket with those that the
+//! request bodies return.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+
+use bytes::Bytes;
+use futures::task::AtomicWaker;
+use http::{Request, Version};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use crate::connection_limiter::lock;
+use crate::unread_responses::{ConnectionMemory, MemoryGauge};
+
+/// Size of one read buffer of the `h2` crate, which is at most what one frame keeps in memory.
+const READ_BUFFER_BYTES: usize = 32 * 1024;
+
+/// Unread data of up to this size is not counted, so that ordinary requests do not touch the shared counters.
+const FREE_UNREAD_BYTES: usize = 16 * 1024;
+
+/// The unread DATA frames of one connection.
+#[derive(Debug)]
+pub(crate) struct UnreadData {
+    /// Number of request bodies that may have unread frames. If there is none, all frames were read or discarded.
+    lagging_bodies: AtomicUsize,
+    backlog: Mutex<Backlog>,
+    gauge: MemoryGauge,
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    frames: usize,
+    /// Bytes of all kinds that the connection has received since it last had no unread frames.
+    received: usize,
+}
+
+impl UnreadData {
+    pub(crate) fn new(memory: Arc<ConnectionMemory>) -> Arc<Self> {
+        let gauge = MemoryGauge::new(memory, FREE_UNREAD_BYTES);
+        Arc::new(Self { lagging_bodies: AtomicUsize::new(0), backlog: Mutex::default(), gauge })
+    }
+
+    /// Records that the connection has received `bytes` bytes, in which `frames` non-empty DATA frames begin.
+    pub(crate) fn record_received(&self, bytes: usize, frames: usize) {
+        self.update(|backlog| {
+            backlog.frames = backlog.frames.saturating_add(frames);
+            backlog.received = backlog.received.saturating_add(bytes);
+        });
+    }
+
+    /// Wraps the body of `request`, so that the frames that its handler reads are no longer counted.
+    pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
+        // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
+        let is_agent = request.uri().path().starts_with("/mezzo.internal.");
+        let is_tracked =
+            request.version() == Version::HTTP_2 && !request.body().is_end_stream() && !is_agent;
+        let reader = is_tracked.then(|| Reader::new(Arc::clone(self)));
+        request.map(|body| TrackedBody { body, reader })
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Backlog)) {
+        let mut backlog = lock(&self.backlog);
+        let is_lagging = self.lagging_bodies.load(Ordering::Relaxed) > 0;
+        if backlog.frames == 0 || !is_lagging {
+            *backlog = Backlog::default();
+        }
+        change(&mut backlog);
+        let bytes = backlog.received.min(backlog.frames.saturating_mul(READ_BUFFER_BYTES));
+        self.gauge.set(if is_lagging { bytes } else { 0 });
+    }
+}
+
+/// Tracks whether one request body may have unread frames. It is also the body's waker, because the wakeup is the only
+/// sign that a frame has arrived.
+#[derive(Debug)]
+struct Reader {
+    connection: Arc<UnreadData>,
+    state: Mutex<ReaderState>,
+    handler: AtomicWaker,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReaderState {
+    /// The body may have unread frames.
+    Lagging,
+    /// The handler is polling the body, and no frame has arrived since the poll began. Counts as lagging.
+    Polling,
+    /// The body has no unread frames, and its handler is waiting for the next one.
+    Waiting,
+    Dropped,
+}
+
+impl Reader {
+    fn new(connection: Arc<UnreadData>) -> Arc<Self> {
+        connection.lagging_bodies.fetch_add(1, Ordering::Relaxed);
+        let state = Mutex::new(ReaderState::Lagging);
+        Arc::new(Self { connection, state, handler: AtomicWaker::new() })
+    }
+
+    fn change_state(&self, next: impl FnOnce(ReaderState) -> ReaderState) {
+        let lags = |state| matches!(state, ReaderState::Lagging | ReaderState::Polling);
+        let (mut state, count) = (lock(&self.state), &self.connection.lagging_bodies);
+        let before = *state;
+        if before != ReaderState::Dropped {
+            *state = next(before);
+        }
+        match (lags(before), lags(*state)) {
+            (false, true) => _ = count.fetch_add(1, Ordering::Relaxed),
+            (true, false) => _ = count.fetch_sub(1, Ordering::Relaxed),
+            _ => {}
+        }
+    }
+}
+
+impl Wake for Reader {
+    fn wake(self: Arc<Self>) {
+        self.change_state(|_| ReaderState::Lagging);
+        self.handler.wake();
+    }
+}
+
+/// A request body that reports its reads to [`UnreadData`].
+#[derive(Debug)]
+pub(crate) struct TrackedBody {
+    body: Incoming,
+    reader: Option<Arc<Reader>>,
+}
+
+impl Body for TrackedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let Self { body, reader } = &mut *self;
+        let Some(reader) = reader else { return Pin::new(body).poll_frame(context) };
+        reader.handler.register(context.waker());
+        reader.change_state(|_| ReaderState::Polling);
+        let waker = Waker::from(Arc::clone(reader));
+        let polled = Pin::new(body).poll_frame(&mut Context::from_waker(&waker));
+        let data = match &polled {
+            Poll::Ready(Some(Ok(frame))) => frame.data_ref(),
+            _ => None,
+        };
+        reader.change_state(|state| match (state, data) {
+            (ReaderState::Polling, None) => ReaderState::Waiting,
+            _ => ReaderState::Lagging,
+        });
+        let read = usize::from(data.is_some_and(|data| !data.is_empty()));
+        reader.connection.update(|backlog| backlog.frames = backlog.frames.saturating_sub(read));
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for TrackedBody {
+    fn drop(&mut self) {
+        if let Some(reader) = &self.reader {
+            reader.change_state(|_| ReaderState::Dropped);
+            reader.connection.update(|_| {});
+        }
+    }
+}
