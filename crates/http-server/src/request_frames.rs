@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::frame_scanner::{DATA, FrameScanner, HEADERS};
+use crate::frame_scanner::{FrameScanner, HEADERS};
 use crate::unread_data::UnreadData;
 
 /// Follows the request frames of one connection.
@@ -29,16 +29,17 @@ impl RequestFrames {
     /// # Errors
     /// The peer has sent trailers, so its connection must be closed.
     pub(crate) fn received(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let (mut rest, mut data_frames) = (bytes, 0);
-        while let Some(frame) = self.scanner.next(&mut rest) {
-            match frame.kind {
-                DATA if frame.length > 0 => data_frames += 1,
-                HEADERS if frame.stream > self.last_stream => self.last_stream = frame.stream,
-                HEADERS => return Err(io::Error::other("the peer sent HTTP/2 request trailers")),
-                _ => {}
+        let (mut rest, mut has_trailers) = (bytes, false);
+        let frames = std::iter::from_fn(|| self.scanner.next(&mut rest)).inspect(|frame| {
+            if frame.kind == HEADERS {
+                has_trailers |= frame.stream <= self.last_stream;
+                self.last_stream = frame.stream;
             }
+        });
+        self.unread.record_received(bytes.len(), frames);
+        if has_trailers {
+            return Err(io::Error::other("the peer sent HTTP/2 request trailers"));
         }
-        self.unread.record_received(bytes.len(), data_frames);
         Ok(())
     }
 }

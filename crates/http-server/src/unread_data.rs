@@ -16,10 +16,14 @@ use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::connection_limiter::lock;
+use crate::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
 use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Size of one read buffer of the `h2` crate, which is at most what one frame keeps in memory.
 const READ_BUFFER_BYTES: usize = 32 * 1024;
+
+/// Memory of a frame's entry in the queue of the `h2` crate. The queue never shrinks.
+const QUEUE_ENTRY_BYTES: usize = 256;
 
 /// Unread data of up to this size is not counted, so that ordinary requests do not touch the shared counters.
 const FREE_UNREAD_BYTES: usize = 16 * 1024;
@@ -27,17 +31,38 @@ const FREE_UNREAD_BYTES: usize = 16 * 1024;
 /// The unread DATA frames of one connection.
 #[derive(Debug)]
 pub(crate) struct UnreadData {
-    /// Number of request bodies that may have unread frames. If there is none, all frames were read or discarded.
+    /// Number of requests that may have unread frames. If there is none, all frames were read or discarded.
     lagging_bodies: AtomicUsize,
     backlog: Mutex<Backlog>,
     gauge: MemoryGauge,
 }
 
+/// The frames that have arrived since the connection last had no unread frames.
 #[derive(Debug, Default)]
 struct Backlog {
-    frames: usize,
-    /// Bytes of all kinds that the connection has received since it last had no unread frames.
-    received: usize,
+    unread_frames: usize,
+    /// Received bytes of all kinds that may share a read buffer with an unread frame.
+    shared_bytes: usize,
+    /// The stream of the first frame, and whether any other stream has received a frame too.
+    stream: Option<u32>,
+    has_several_streams: bool,
+    /// The highest number of unread frames in the whole life of the connection.
+    peak_frames: usize,
+}
+
+impl Backlog {
+    fn receive(&mut self, frame: FrameHeader) {
+        self.unread_frames = self.unread_frames.saturating_add(1);
+        self.has_several_streams |= *self.stream.get_or_insert(frame.stream) != frame.stream;
+    }
+
+    fn read(&mut self, length: usize) {
+        self.unread_frames = self.unread_frames.saturating_sub(1);
+        // The frames of a single stream are read in order, so no older frame keeps this one in memory.
+        if !self.has_several_streams {
+            self.shared_bytes = self.shared_bytes.saturating_sub(HEAD_BYTES + length);
+        }
+    }
 }
 
 impl UnreadData {
@@ -46,33 +71,49 @@ impl UnreadData {
         Arc::new(Self { lagging_bodies: AtomicUsize::new(0), backlog: Mutex::default(), gauge })
     }
 
-    /// Records that the connection has received `bytes` bytes, in which `frames` non-empty DATA frames begin.
-    pub(crate) fn record_received(&self, bytes: usize, frames: usize) {
+    /// Records that the connection has received `bytes` bytes, in which `frames` begin. Each HEADERS frame among them
+    /// must open a new stream.
+    pub(crate) fn record_received(&self, bytes: usize, frames: impl Iterator<Item = FrameHeader>) {
         self.update(|backlog| {
-            backlog.frames = backlog.frames.saturating_add(frames);
-            backlog.received = backlog.received.saturating_add(bytes);
+            backlog.shared_bytes = backlog.shared_bytes.saturating_add(bytes);
+            for frame in frames {
+                match frame.kind {
+                    DATA if frame.length > 0 => backlog.receive(frame),
+                    // hyper reads all available frames before it passes on the first request, so a request lags until
+                    // `track` is called.
+                    HEADERS => _ = self.lagging_bodies.fetch_add(1, Ordering::Relaxed),
+                    _ => {}
+                }
+            }
         });
     }
 
-    /// Wraps the body of `request`, so that the frames that its handler reads are no longer counted.
+    /// Wraps the body of a new request, so that the frames that its handler reads are no longer counted.
     pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
-        // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
-        let is_agent = request.uri().path().starts_with("/mezzo.internal.");
-        let is_tracked =
-            request.version() == Version::HTTP_2 && !request.body().is_end_stream() && !is_agent;
-        let reader = is_tracked.then(|| Reader::new(Arc::clone(self)));
+        let mut reader = None;
+        if request.version() == Version::HTTP_2 {
+            // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
+            let is_agent = request.uri().path().starts_with("/mezzo.internal.");
+            if !request.body().is_end_stream() && !is_agent {
+                reader = Some(Reader::new(Arc::clone(self)));
+            }
+            self.lagging_bodies.fetch_sub(1, Ordering::Relaxed);
+            self.update(|_| {});
+        }
         request.map(|body| TrackedBody { body, reader })
     }
 
     fn update(&self, change: impl FnOnce(&mut Backlog)) {
         let mut backlog = lock(&self.backlog);
-        let is_lagging = self.lagging_bodies.load(Ordering::Relaxed) > 0;
-        if backlog.frames == 0 || !is_lagging {
-            *backlog = Backlog::default();
+        let is_lagging = || self.lagging_bodies.load(Ordering::Relaxed) > 0;
+        if backlog.unread_frames == 0 || !is_lagging() {
+            *backlog = Backlog { peak_frames: backlog.peak_frames, ..Backlog::default() };
         }
         change(&mut backlog);
-        let bytes = backlog.received.min(backlog.frames.saturating_mul(READ_BUFFER_BYTES));
-        self.gauge.set(if is_lagging { bytes } else { 0 });
+        let frames = if is_lagging() { backlog.unread_frames } else { 0 };
+        backlog.peak_frames = backlog.peak_frames.max(frames);
+        let buffers = backlog.shared_bytes.min(frames.saturating_mul(READ_BUFFER_BYTES));
+        self.gauge.set(buffers + backlog.peak_frames * QUEUE_ENTRY_BYTES);
     }
 }
 
@@ -154,8 +195,10 @@ impl Body for TrackedBody {
             (ReaderState::Polling, None) => ReaderState::Waiting,
             _ => ReaderState::Lagging,
         });
-        let read = usize::from(data.is_some_and(|data| !data.is_empty()));
-        reader.connection.update(|backlog| backlog.frames = backlog.frames.saturating_sub(read));
+        reader.connection.update(|backlog| match data {
+            Some(data) if !data.is_empty() => backlog.read(data.len()),
+            _ => {}
+        });
         polled
     }
 

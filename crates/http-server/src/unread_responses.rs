@@ -38,6 +38,9 @@ const FREE_TABLE_ENTRIES: usize = 16;
 /// hold only one response, and may exceed the memory limit.
 const PIECES_OF_ONE: usize = 4;
 
+/// Maximum memory for requests of a connection that may exceed the memory limit with a single response.
+const SINGLE_REQUEST_BYTES: usize = 1 << 20;
+
 /// Counts the memory of the unread responses of one port. Clones share the count.
 #[derive(Debug, Clone)]
 pub(crate) struct UnreadResponses {
@@ -103,8 +106,17 @@ struct Backlog {
     bytes: AtomicUsize,
     /// The part of `bytes` that stands for the connection's stream tables; see [`TABLE_ENTRY_BYTES`].
     table_bytes: AtomicUsize,
+    /// The part of `bytes` that [`MemoryGauge`]s count, which is the memory of requests.
+    request_bytes: AtomicUsize,
     is_closing: AtomicBool,
     close: Notify,
+}
+
+impl Backlog {
+    fn is_single_response(&self) -> bool {
+        self.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE
+            && self.request_bytes.load(Ordering::Relaxed) <= SINGLE_REQUEST_BYTES
+    }
 }
 
 impl UnreadResponses {
@@ -147,7 +159,7 @@ impl UnreadResponses {
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
         // Other threads change the sizes during the sort. Cache the keys, because a sort may panic if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
-        open.pop_if(|largest| largest.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE);
+        open.pop_if(|largest| largest.is_single_response());
         let mut total = 0;
         let mut by_principal = BTreeMap::<_, Vec<_>>::new();
         for backlog in open {
@@ -299,7 +311,7 @@ impl Drop for MemoryGuard {
     }
 }
 
-/// A varying number of bytes that count towards a connection's memory until this value is dropped.
+/// The varying memory of a connection's requests, which counts towards the connection until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryGauge {
     of: Arc<ConnectionMemory>,
@@ -317,8 +329,14 @@ impl MemoryGauge {
     pub(crate) fn set(&self, bytes: usize) {
         let bytes = if bytes > self.free_bytes { bytes } else { 0 };
         let before = self.counted.swap(bytes, Ordering::Relaxed);
-        self.of.subtract(before.saturating_sub(bytes));
-        self.of.add(bytes.saturating_sub(before));
+        let request_bytes = &self.of.backlog.request_bytes;
+        if bytes > before {
+            request_bytes.fetch_add(bytes - before, Ordering::Relaxed);
+            self.of.add(bytes - before);
+        } else if bytes < before {
+            request_bytes.fetch_sub(before - bytes, Ordering::Relaxed);
+            self.of.subtract(before - bytes);
+        }
     }
 
     /// Returns whether the gauge counts any bytes while all connections together are far above the memory limit.

@@ -86,6 +86,30 @@ async fn limits_memory_of_unauthenticated_peers() {
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
+/// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests in memory. The
+/// server does not tell HTTP/1.1 and HTTP/2 apart here, so this test uses the simpler protocol.
+#[tokio::test]
+async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
+    let router = authenticator().before(Router::new().route("/watch", get(async || "begun")));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let limits = Limits { unread: 1 << 20, ..Limits::new(CONNECTIONS) };
+    let (limiter, budget) = (ConnectionLimiter::new(CONNECTIONS, true), Budget::new(1 << 20));
+    tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
+
+    let request =
+        format!("GET /watch HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n", "x".repeat(8000));
+    let mut stranger = TcpStream::connect(address).await.unwrap();
+    for _ in 0..300 {
+        let _ = stranger.write_all(request.as_bytes()).await;
+        let read = timeout(TEST_TIMEOUT, stranger.read(&mut [0; 4096])).await.unwrap();
+        if !matches!(read, Ok(1..)) {
+            return;
+        }
+    }
+    panic!("the server should close the connection");
+}
+
 #[tokio::test]
 async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     let router = Router::new().route("/watch", get(endless)).route("/events", get(endless));

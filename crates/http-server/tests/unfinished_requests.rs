@@ -176,8 +176,7 @@ async fn closes_a_connection_with_much_unread_data() {
     let batches = |path| {
         let pair = [frame(DATA, 0, 0, &[0; 256]), frame(0xf0, 0, 0, &[0; 16_000])].concat();
         let mut batches = vec![pair.repeat(10); 20];
-        // Open several streams, because a connection with a single response may exceed the limit.
-        batches[0] = (0..4).flat_map(|request| unfinished_post(request, path, b"", b"{")).collect();
+        batches[0] = unfinished_post(0, path, b"", b"{");
         batches
     };
     assert!(
@@ -185,6 +184,18 @@ async fn closes_a_connection_with_much_unread_data() {
         "data that is read should not count"
     );
     assert_exceeds_limit(&batches("/stalled")).await;
+}
+
+/// The attack: tiny frames arrive together with their request's headers, and each takes an entry in a queue.
+#[tokio::test]
+async fn closes_a_connection_with_many_tiny_frames() {
+    let request = unfinished_post(0, "/stalled", b"", b"{");
+    let tiny = frame(DATA, 0, 0, b"x").repeat(1500);
+    // Open more streams, because a connection with a single small request may exceed the limit.
+    let others = (1..4).flat_map(|request| unfinished_post(request, "/stalled", LENGTH_2, b"{"));
+    let batches = [[request, tiny, others.collect()].concat()];
+    assert!(survives(MEMORY_LIMIT, &batches).await);
+    assert!(!survives(400_000, &batches).await);
 }
 
 /// Agents keep their streams open for ever, so a small leak per stream would exceed the limit in a large cluster.
