@@ -12,6 +12,9 @@ use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"principal": "ops", "secret": "…"}"#;
 
+/// Maximum size of a principal and its secret together. It limits the work that a wrong credential causes.
+const CREDENTIAL_BYTES_MAX: usize = 4096;
+
 /// A principal and its secret.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -55,6 +58,9 @@ impl Credential {
                 Some("the principal must not contain a colon")
             }
             Self { secret, .. } if secret.is_empty() => Some("the secret is empty"),
+            Self { principal, secret } if principal.len() + secret.len() > CREDENTIAL_BYTES_MAX => {
+                Some("the principal and the secret together must not exceed 4096 bytes")
+            }
             _ => None,
         }
     }
@@ -72,6 +78,10 @@ impl Credential {
     /// Parses an `Authorization` header. Returns `None` unless it is valid basic authentication.
     #[cfg(feature = "server")]
     pub(crate) fn shown(value: &HeaderValue) -> Option<Self> {
+        // Base64 adds a third. Check the length first, because anonymous callers choose it.
+        if value.len() > 2 * CREDENTIAL_BYTES_MAX {
+            return None;
+        }
         let (scheme, encoded) = value.to_str().ok()?.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("basic") {
             return None;
@@ -127,5 +137,17 @@ mod tests {
         for bad in ["", "Basic", "Basic !", "Bearer b3BzOmE=", "Basic b3Bz", "Basic /w=="] {
             assert_eq!(Credential::shown(&HeaderValue::from_static(bad)), None, "{bad}");
         }
+    }
+
+    /// The attack: anonymous callers keep a master busy with decoding and hashing huge credentials.
+    #[cfg(feature = "server")]
+    #[test]
+    fn refuses_oversized_credentials() {
+        let with_secret = |bytes| Credential::new("ops", "x".repeat(bytes));
+        let longest = with_secret(CREDENTIAL_BYTES_MAX - "ops".len());
+        assert_eq!(longest.problem(), None);
+        assert_eq!(Credential::shown(&longest.authorization()), Some(longest));
+        assert!(with_secret(CREDENTIAL_BYTES_MAX).problem().is_some());
+        assert_eq!(Credential::shown(&with_secret(100_000).authorization()), None);
     }
 }
