@@ -9,6 +9,10 @@ use std::{fs, io};
 
 use socket2::{Domain, Socket, Type};
 
+/// Flags of IPv6 routes, from `linux/ipv6_route.h`.
+const RTF_ANYCAST: u128 = 0x0010_0000;
+const RTF_LOCAL: u128 = 0x8000_0000;
+
 /// Returns whether `ip` is an address of this machine, more precisely of the calling thread's network namespace.
 ///
 /// # Errors
@@ -31,16 +35,27 @@ fn is_local_v4(ip: Ipv4Addr) -> io::Result<bool> {
 }
 
 fn is_local_v6(ip: Ipv6Addr) -> io::Result<bool> {
-    // Each line of the table begins with an address, as 32 hexadecimal digits.
-    let wanted = format!("{:032x}", ip.to_bits());
-    match fs::read("/proc/thread-self/net/if_inet6") {
-        Ok(table) => {
-            Ok(table.split(|byte| *byte == b'\n').any(|line| line.starts_with(wanted.as_bytes())))
-        }
+    // The list of addresses, `if_inet6`, lacks anycast addresses and prefixes that are routed to this machine.
+    let routes = match fs::read("/proc/thread-self/net/ipv6_route") {
+        Ok(routes) => routes,
         // The table is missing if the kernel has no IPv6.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    Ok(String::from_utf8_lossy(&routes)
+        .lines()
+        .any(|route| delivers_locally(route, ip) == Some(true)))
+}
+
+/// Returns whether a line of `ipv6_route` delivers `ip` to this machine, or `None` if the line is malformed.
+fn delivers_locally(route: &str, ip: Ipv6Addr) -> Option<bool> {
+    // The columns are hexadecimal: prefix, its length, source, its length, next hop, metric, two counters, flags.
+    let mut columns =
+        route.split_ascii_whitespace().map(|column| u128::from_str_radix(column, 16).ok());
+    let (prefix, length, flags) = (columns.next()??, columns.next()??, columns.nth(6)??);
+    let common_bits = u128::from((prefix ^ ip.to_bits()).leading_zeros());
+    // Ignore a local default route. Transparent proxies use one, but only for marked packets.
+    Some(flags & (RTF_LOCAL | RTF_ANYCAST) != 0 && (1..=common_bits).contains(&length))
 }
 
 #[cfg(test)]
@@ -75,6 +90,11 @@ pub(crate) mod tests {
             fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1").unwrap();
             fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").unwrap();
             let _last_port = UdpSocket::bind("[::]:40000").unwrap();
+            fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").unwrap();
+            let more = "ip address add 2001:db8:1::1/64 dev lo
+                ip route add local 2001:db8:2::/64 dev lo
+                ip -6 route add local default dev lo table 100";
+            assert!(Command::new("sh").args(["-ec", more]).status().unwrap().success());
             let is_local = |ip: &str| is_local_address(ip.parse().unwrap()).unwrap();
             // Every address of a subnet on the loopback interface is local.
             for ip in
@@ -82,6 +102,8 @@ pub(crate) mod tests {
             {
                 assert!(is_local(ip), "{ip}");
             }
+            assert!(is_local("2001:db8:1::"), "the anycast address of the subnet's routers");
+            assert!(is_local("2001:db8:2::7"), "a prefix that is routed to this machine");
             for ip in ["198.51.100.1", "::ffff:198.51.100.1", "2001:db8::3"] {
                 assert!(!is_local(ip), "{ip}");
             }

@@ -9,7 +9,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use nix::unistd::geteuid;
@@ -20,6 +20,9 @@ use crate::local_address::is_local_address;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
 const PAUSE: Duration = Duration::from_millis(1);
+
+/// The state of a listening socket, as `/proc/net/tcp` shows it.
+const LISTEN: &str = "0A";
 
 /// Addresses of both ends of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,12 @@ pub enum SocketOwner {
     Nobody,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Peer {
+    Client,
+    Server,
+}
+
 impl SocketAddresses {
     /// Returns the local and the remote address of `stream`.
     ///
@@ -49,16 +58,19 @@ impl SocketAddresses {
         Ok(Self { own: stream.local_addr()?, peer: stream.peer_addr()? })
     }
 
-    /// Finds the user that owns the other end. Waits up to `max_wait` for a server to accept the connection;
-    /// use zero if the peer is a client.
+    /// Finds the user that owns the other end, which is a client.
     ///
     /// # Errors
     /// `/proc/net/tcp` cannot be read.
-    pub async fn peer_owner(self, max_wait: Duration) -> io::Result<SocketOwner> {
+    pub async fn client_owner(self) -> io::Result<SocketOwner> {
+        self.peer_owner(Peer::Client, Duration::ZERO).await
+    }
+
+    async fn peer_owner(self, kind: Peer, max_wait: Duration) -> io::Result<SocketOwner> {
         let deadline = Instant::now() + max_wait;
         let mut pause = PAUSE;
         loop {
-            let look = tokio::task::spawn_blocking(move || self.find_owner());
+            let look = tokio::task::spawn_blocking(move || self.find_owner(kind));
             match look.await.map_err(io::Error::other)?? {
                 SocketOwner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
                 owner => return Ok(owner),
@@ -67,8 +79,8 @@ impl SocketAddresses {
         }
     }
 
-    /// Like [`peer_owner`](Self::peer_owner) for the client side of `stream`, but stops waiting if the server
-    /// closes the connection.
+    /// Finds the user that owns the server's end of `stream`. Waits up to `max_wait` for the server to accept the
+    /// connection.
     ///
     /// # Errors
     /// The server has closed the connection, or `/proc/net/tcp` cannot be read.
@@ -84,12 +96,12 @@ impl SocketAddresses {
         };
         // Both arms are cancel-safe.
         tokio::select! {
-            owner = Self::of(stream)?.peer_owner(max_wait) => owner,
+            owner = Self::of(stream)?.peer_owner(Peer::Server, max_wait) => owner,
             error = closed => Err(error),
         }
     }
 
-    fn find_owner(self) -> io::Result<SocketOwner> {
+    fn find_owner(self, kind: Peer) -> io::Result<SocketOwner> {
         let (own, peer) = (canonical(self.own), canonical(self.peer));
         let mut files = Vec::with_capacity(2);
         if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
@@ -111,6 +123,11 @@ impl SocketAddresses {
             };
             match find(table, own, peer)? {
                 Some(Socket { inode: 0, .. }) => is_here = true,
+                // The kernel itself accepts the connections of some protocols, such as SMC, so that they seem to belong
+                // to root. The listening socket shows the real user.
+                Some(Socket { user: 0, listener, .. }) if kind == Peer::Server => {
+                    return Ok(listener.map_or(SocketOwner::Nobody, SocketOwner::User));
+                }
                 Some(Socket { user, .. }) => return Ok(SocketOwner::User(user)),
                 None => {}
             }
@@ -129,15 +146,24 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 struct Socket {
     user: u32,
     inode: u64,
+    /// The owner of the socket that listens at this socket's address. Root counts only if no other user listens there.
+    listener: Option<u32>,
 }
 
 /// Finds the peer's end of the connection in a socket table: the row with local address `peer` and remote
 /// address `own`.
 fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Option<Socket>> {
     let wanted = format!(" {} {} ", shown(peer), shown(own));
+    let any =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let listening = [peer, SocketAddr::new(any, peer.port())]
+        .map(|local| format!(" {} {} {LISTEN} ", shown(local), shown(SocketAddr::new(any, 0))));
+    let mut listener = None;
+    // The table lists the listening sockets first.
     for line in table.lines() {
         let line = line?;
-        if !line.contains(&wanted) {
+        let is_listener = listening.iter().any(|row| line.contains(row));
+        if !is_listener && !line.contains(&wanted) {
             continue;
         }
         // The columns are: sl, local, remote, state, queues, timer, retransmits, uid, timeout, inode, …
@@ -149,7 +175,10 @@ fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Op
                 "could not parse a line of /proc/net/tcp or /proc/net/tcp6: '{line}'"
             )));
         };
-        return Ok(Some(Socket { user, inode }));
+        if !is_listener {
+            return Ok(Some(Socket { user, inode, listener }));
+        }
+        listener = listener.max(Some(user));
     }
     Ok(None)
 }
@@ -200,11 +229,10 @@ mod tests {
         let port = listener.local_addr().expect("an address").port();
         let client = TcpStream::connect((dial, port)).await.expect("connects");
         let ends = SocketAddresses::of(&client).expect("connected");
-        let before = ends.find_owner().expect("reads");
+        let before = ends.find_owner(Peer::Server).expect("reads");
         let (server, _) = listener.accept().await.expect("accepts");
-        let after = ends.peer_owner(Duration::from_secs(60)).await.expect("reads");
-        let seen_by_server =
-            SocketAddresses::of(&server).expect("connected").peer_owner(Duration::ZERO).await;
+        let after = ends.peer_owner(Peer::Server, Duration::from_secs(60)).await.expect("reads");
+        let seen_by_server = SocketAddresses::of(&server).expect("connected").client_owner().await;
         assert_eq!(seen_by_server.expect("reads"), after, "{listen} {dial}");
         (before, after)
     }
@@ -222,6 +250,23 @@ mod tests {
         }
     }
 
+    /// The attack: a user listens with `AF_SMC`, and the kernel accepts the TCP connections as root. Not every kernel has
+    /// SMC, so this test accepts them as root itself.
+    #[tokio::test]
+    async fn connection_that_root_accepted_belongs_to_the_listening_user() {
+        for (listen, dial) in
+            [("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "127.0.0.1"), ("::", "127.0.0.1")]
+        {
+            let listener = TcpListener::bind((listen, 0)).await.unwrap();
+            nix::unistd::fchown(&listener, Some(65534.into()), None).expect("this test needs root");
+            let client =
+                TcpStream::connect((dial, listener.local_addr().unwrap().port())).await.unwrap();
+            let _accepted = listener.accept().await.unwrap();
+            let owner = SocketAddresses::server_owner(&client, Duration::from_secs(60)).await;
+            assert_eq!(owner.unwrap(), SocketOwner::User(65534), "{listen}");
+        }
+    }
+
     #[tokio::test]
     async fn closed_connection_has_no_owner() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
@@ -230,7 +275,7 @@ mod tests {
         let (server, _) = listener.accept().await.expect("accepts");
         let ends = SocketAddresses::of(&server).expect("connected");
         drop(client);
-        assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Nobody);
+        assert_eq!(ends.find_owner(Peer::Client).expect("reads"), SocketOwner::Nobody);
     }
 
     /// The attack: a local program uses a secondary address, and keeps its socket out of the kernel's table while it is
@@ -252,7 +297,7 @@ mod tests {
                 attacker.set_linger(Some(Duration::ZERO)).unwrap();
                 drop(attacker);
                 assert_eq!(
-                    SocketAddresses { own, peer }.find_owner().unwrap(),
+                    SocketAddresses { own, peer }.find_owner(Peer::Client).unwrap(),
                     SocketOwner::Nobody
                 );
             }
@@ -282,7 +327,7 @@ mod tests {
                 own: "192.0.2.1:5050".parse().expect("an address"),
                 peer: "198.51.100.1:40000".parse().expect("an address"),
             };
-            assert_eq!(ends.find_owner().expect("reads"), SocketOwner::Remote);
+            assert_eq!(ends.find_owner(Peer::Client).expect("reads"), SocketOwner::Remote);
         });
     }
 

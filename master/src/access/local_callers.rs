@@ -5,8 +5,6 @@
 //! root and the master's own user may take a backup or join. A remote caller may join the cluster if the network is
 //! trusted (`--insecure`), but may not take a backup.
 
-use std::time::Duration;
-
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
@@ -78,7 +76,7 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
         return next.run(request).await;
     };
     let caller = match request.extensions().get::<SocketAddresses>() {
-        Some(ends) => ends.peer_owner(Duration::ZERO).await,
+        Some(ends) => ends.client_owner().await,
         None => Ok(SocketOwner::Nobody),
     };
     let checked = match caller {

@@ -1,4 +1,5 @@
 import base64
+import os
 import socket
 import subprocess
 import sys
@@ -74,6 +75,14 @@ class LocalServers(unittest.TestCase):
             local_server.check(client)
             with mock.patch.object(local_server, "_trusted_users", return_value=set()):
                 with self.assertRaisesRegex(PermissionError, "runs as user"):
+                    local_server.check(client)
+
+    def test_connection_that_root_accepted_belongs_to_the_listening_user(self):
+        """The attack: a user listens with AF_SMC, and the kernel accepts connections as root."""
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            os.fchown(server.fileno(), 54321, -1)
+            with socket.create_connection(server.getsockname()) as client, server.accept()[0]:
+                with self.assertRaisesRegex(PermissionError, "runs as user 54321"):
                     local_server.check(client)
 
     def test_server_on_secondary_address_is_local_even_without_a_socket(self):

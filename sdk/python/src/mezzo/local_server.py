@@ -17,6 +17,12 @@ from typing import List, Optional, Set, Tuple
 #: The kernel's socket tables, which list the owner of each socket.
 _TABLES = ("/proc/net/tcp", "/proc/net/tcp6")
 
+#: The state of a listening socket in these tables.
+_LISTEN = "0A"
+
+#: The flags `RTF_LOCAL` and `RTF_ANYCAST` of an IPv6 route.
+_LOCAL_ROUTE = 0x80100000
+
 #: Time for the server to accept the connection. Until then the socket has no owner.
 _ACCEPT_TIMEOUT_S = 2.0
 
@@ -67,11 +73,13 @@ def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
     """Returns whether the peer's socket is on this machine, and the uid of its owner."""
     is_here = own[0] == peer[0] or own[0].is_loopback
     lines = {f"{there} {here}" for there, here in zip(_shown(peer), _shown(own))}
-    for fields in _sockets(lines):
+    for fields, listeners in _sockets(lines, peer[1]):
         is_here = True
         # A socket that belongs to no process is listed with uid 0 and inode 0.
         if fields[9] != "0":
-            return True, int(fields[7])
+            # The kernel itself accepts the connections of some protocols, such as SMC, so that
+            # they seem to belong to root. The listening socket shows the real user.
+            return True, int(fields[7]) or max(listeners, default=None)
     # A missing socket may still be local: with SYN cookies, a server can keep it out of the table.
     return is_here or _is_local(peer[0]), None
 
@@ -79,8 +87,8 @@ def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
 def _is_local(ip: ipaddress._BaseAddress) -> bool:
     """Returns whether `ip` is an address of this machine."""
     if ip.version == 6:
-        with open("/proc/net/if_inet6", "rb") as table:
-            return any(line.startswith(ip.packed.hex().encode()) for line in table)
+        with open("/proc/net/ipv6_route", "rb") as table:
+            return any(_delivers_locally(route.split(), ip) for route in table)
     # To select a multicast interface, the kernel looks the address up in its table of local routes.
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
@@ -92,15 +100,31 @@ def _is_local(ip: ipaddress._BaseAddress) -> bool:
     return True
 
 
-def _sockets(wanted: Set[str]) -> List[List[str]]:
+def _delivers_locally(route: List[bytes], ip: ipaddress._BaseAddress) -> bool:
+    prefix, length, flags = (int(route[column], 16) for column in (0, 1, 8))
+    # Ignore a local default route. Transparent proxies use one, but only for marked packets.
+    return bool(flags & _LOCAL_ROUTE) and length > 0 and (prefix ^ int(ip)) >> (128 - length) == 0
+
+
+def _sockets(wanted: Set[str], port: int) -> List[Tuple[List[str], List[int]]]:
+    """Returns the rows of the wanted sockets, each with the users that listen at its address."""
     found = []
     for path in _TABLES:
         try:
             with open(path, encoding="ascii") as table:
+                # The table lists the listening sockets first.
+                listeners = []
                 for line in table:
                     fields = line.split()
-                    if " ".join(fields[1:3]) in wanted:
-                        found.append(fields)
+                    if fields[3] == _LISTEN and fields[1].endswith(f":{port:04X}"):
+                        listeners.append((fields[1], int(fields[7])))
+                    elif " ".join(fields[1:3]) in wanted:
+                        users = [
+                            user
+                            for address, user in listeners
+                            if address == fields[1] or int(address.partition(":")[0], 16) == 0
+                        ]
+                        found.append((fields, users))
         except FileNotFoundError:
             pass  # The table is missing if the kernel has no IPv6.
     return found
