@@ -29,6 +29,7 @@
 //! | `local_address` | the IP addresses of this machine |
 //! | `local_server` | protection against programs that have taken a server's port |
 //! | `socket_owner` | the local user at the other end of a connection |
+//! | `socket_table` | the kernel's tables of TCP sockets |
 
 #[cfg(feature = "server")]
 mod acceptor;
@@ -63,6 +64,7 @@ mod protected_directory;
 mod refusal_limit;
 mod secret_file;
 mod socket_owner;
+mod socket_table;
 mod tls;
 #[cfg(feature = "server")]
 mod token_keys;

@@ -7,28 +7,28 @@
 //! owned only if it has an inode. A socket that is not listed at all may still be local: with SYN cookies, a server can
 //! keep its end of a connection out of the table until the client has looked.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use nix::sys::stat::fstat;
 use nix::unistd::geteuid;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use crate::local_address::is_local_address;
+use crate::socket_table;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// The state of a listening socket, as `/proc/net/tcp` shows it.
-const LISTEN: &str = "0A";
 
 /// Addresses of both ends of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SocketAddresses {
     pub own: SocketAddr,
     pub peer: SocketAddr,
+    /// The inode of this end's socket. It tells this connection from a later one with the same addresses.
+    inode: u64,
 }
 
 /// The user of the other end of a connection.
@@ -55,7 +55,11 @@ impl SocketAddresses {
     /// # Errors
     /// The connection is closed.
     pub fn of(stream: &TcpStream) -> io::Result<Self> {
-        Ok(Self { own: stream.local_addr()?, peer: stream.peer_addr()? })
+        Ok(Self {
+            own: stream.local_addr()?,
+            peer: stream.peer_addr()?,
+            inode: fstat(stream)?.st_ino,
+        })
     }
 
     /// Finds the user that owns the other end, which is a client.
@@ -102,98 +106,31 @@ impl SocketAddresses {
     }
 
     fn find_owner(self, kind: Peer) -> io::Result<SocketOwner> {
-        let (own, peer) = (canonical(self.own), canonical(self.peer));
-        let mut files = Vec::with_capacity(2);
-        if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
-            files.push(("/proc/thread-self/net/tcp", own, peer));
-            // Dual-stack sockets are listed in `tcp6`, with IPv4-mapped addresses.
-            let mapped = |ip: Ipv4Addr, port| SocketAddr::new(ip.to_ipv6_mapped().into(), port);
-            let (own, peer) = (mapped(own_ip, own.port()), mapped(peer_ip, peer.port()));
-            files.push(("/proc/thread-self/net/tcp6", own, peer));
-        } else {
-            files.push(("/proc/thread-self/net/tcp6", own, peer));
-        }
-        let mut is_here = own.ip() == peer.ip() || own.ip().is_loopback();
-        for (path, own, peer) in files {
-            let table = match File::open(path) {
-                Ok(table) => BufReader::new(table),
-                // The table `tcp6` is missing if the kernel has no IPv6.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(error),
-            };
-            match find(table, own, peer)? {
-                Some(Socket { inode: 0, .. }) => is_here = true,
-                // The kernel itself accepts the connections of some protocols, such as SMC, so that they seem to belong
-                // to root. The listening socket shows the real user.
-                Some(Socket { user: 0, listener, .. }) if kind == Peer::Server => {
-                    return Ok(listener.map_or(SocketOwner::Nobody, SocketOwner::User));
-                }
-                Some(Socket { user, .. }) => return Ok(SocketOwner::User(user)),
-                None => {}
-            }
-        }
-        let is_here = is_here || is_local_address(peer.ip())?;
-        Ok(if is_here { SocketOwner::Nobody } else { SocketOwner::Remote })
-    }
-}
-
-/// Converts an IPv4-mapped IPv6 address to IPv4.
-fn canonical(address: SocketAddr) -> SocketAddr {
-    SocketAddr::new(address.ip().to_canonical(), address.port())
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Socket {
-    user: u32,
-    inode: u64,
-    /// The owner of the socket that listens at this socket's address. Root counts only if no other user listens there.
-    listener: Option<u32>,
-}
-
-/// Finds the peer's end of the connection in a socket table: the row with local address `peer` and remote
-/// address `own`.
-fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Option<Socket>> {
-    let wanted = format!(" {} {} ", shown(peer), shown(own));
-    let any =
-        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let listening = [peer, SocketAddr::new(any, peer.port())]
-        .map(|local| format!(" {} {} {LISTEN} ", shown(local), shown(SocketAddr::new(any, 0))));
-    let mut listener = None;
-    // The table lists the listening sockets first.
-    for line in table.lines() {
-        let line = line?;
-        let is_listener = listening.iter().any(|row| line.contains(row));
-        if !is_listener && !line.contains(&wanted) {
-            continue;
-        }
-        // The columns are: sl, local, remote, state, queues, timer, retransmits, uid, timeout, inode, …
-        let mut fields = line.split_ascii_whitespace().skip(7);
-        let user = fields.next().and_then(|user| user.parse().ok());
-        let inode = fields.nth(1).and_then(|inode| inode.parse().ok());
-        let (Some(user), Some(inode)) = (user, inode) else {
-            return Err(io::Error::other(format!(
-                "could not parse a line of /proc/net/tcp or /proc/net/tcp6: '{line}'"
-            )));
+        let Some(socket) = socket_table::find(self.peer, self.own)? else {
+            let is_here =
+                self.own.ip().to_canonical().is_loopback() || is_local_address(self.peer.ip())?;
+            return Ok(if is_here { SocketOwner::Nobody } else { SocketOwner::Remote });
         };
-        if !is_listener {
-            return Ok(Some(Socket { user, inode, listener }));
+        if socket.inode == 0 || socket.is_connecting {
+            return Ok(SocketOwner::Nobody);
         }
-        listener = listener.max(Some(user));
+        match kind {
+            // The kernel itself accepts the connections of some protocols, such as SMC, so that they seem to belong to
+            // root. The listening socket shows the real user. Do not wait for one: it could be another program's.
+            Peer::Server if socket.user == 0 => {
+                socket.listener.map(SocketOwner::User).ok_or_else(|| {
+                    io::Error::other(format!("the server at {} no longer listens", self.peer))
+                })
+            }
+            Peer::Server => Ok(SocketOwner::User(socket.user)),
+            // A client can reset its connection and then make a trusted program connect from the same port. Check
+            // afterwards that the socket that was found still belongs to this connection.
+            Peer::Client => Ok(match socket_table::find(self.own, self.peer)? {
+                Some(own) if own.inode == self.inode => SocketOwner::User(socket.user),
+                _ => SocketOwner::Nobody,
+            }),
+        }
     }
-    Ok(None)
-}
-
-/// Formats an address as in `/proc/net/tcp`: 32-bit words in native byte order.
-fn shown(address: SocketAddr) -> String {
-    let word = |bytes: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(bytes));
-    let ip = match address.ip() {
-        IpAddr::V4(ip) => word(ip.octets()),
-        IpAddr::V6(ip) => {
-            let [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p] = ip.octets();
-            [[a, b, c, d], [e, f, g, h], [i, j, k, l], [m, n, o, p]].map(word).concat()
-        }
-    };
-    format!("{ip}:{:04X}", address.port())
 }
 
 /// Local users that are trusted without certificates or credentials: root, the user of this process, and
@@ -267,6 +204,37 @@ mod tests {
         }
     }
 
+    /// The attack: as above, but the user stops listening, so that the real master can listen while the client waits.
+    #[tokio::test]
+    async fn fails_at_once_if_a_server_of_root_no_longer_listens() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let _accepted = listener.accept().await.unwrap();
+        drop(listener);
+        let owner = SocketAddresses::server_owner(&client, Duration::from_secs(5)).await;
+        assert!(owner.unwrap_err().to_string().contains("no longer listens"));
+    }
+
+    /// The attack: a task sends a request and resets its connection. The agent then connects from the same port, for
+    /// example for the task's health check.
+    #[tokio::test]
+    async fn later_connection_from_the_same_port_is_not_the_client() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connect = async |from: SocketAddr| {
+            let client = socket2::Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            client.set_linger(Some(Duration::ZERO)).unwrap();
+            client.bind(&from.into()).unwrap();
+            client.connect(&listener.local_addr().unwrap().into()).unwrap();
+            (client, listener.accept().await.unwrap().0)
+        };
+        // Use an address that no other test uses, so that the port stays free.
+        let (attacker, server) = connect("127.0.7.7:0".parse().unwrap()).await;
+        let ends = SocketAddresses::of(&server).unwrap();
+        drop(attacker);
+        let _trusted = connect(ends.peer).await;
+        assert_eq!(ends.client_owner().await.unwrap(), SocketOwner::Nobody);
+    }
+
     #[tokio::test]
     async fn closed_connection_has_no_owner() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
@@ -297,7 +265,7 @@ mod tests {
                 attacker.set_linger(Some(Duration::ZERO)).unwrap();
                 drop(attacker);
                 assert_eq!(
-                    SocketAddresses { own, peer }.find_owner(Peer::Client).unwrap(),
+                    SocketAddresses { own, peer, inode: 0 }.find_owner(Peer::Client).unwrap(),
                     SocketOwner::Nobody
                 );
             }
@@ -326,6 +294,7 @@ mod tests {
             let ends = SocketAddresses {
                 own: "192.0.2.1:5050".parse().expect("an address"),
                 peer: "198.51.100.1:40000".parse().expect("an address"),
+                inode: 0,
             };
             assert_eq!(ends.find_owner(Peer::Client).expect("reads"), SocketOwner::Remote);
         });

@@ -79,7 +79,10 @@ def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
         if fields[9] != "0":
             # The kernel itself accepts the connections of some protocols, such as SMC, so that
             # they seem to belong to root. The listening socket shows the real user.
-            return True, int(fields[7]) or max(listeners, default=None)
+            if fields[7] == "0" and not listeners:
+                # Do not wait for a listening socket: it could be another program's.
+                raise ConnectionResetError("the server no longer listens")
+            return True, int(fields[7]) or max(listeners)
     # A missing socket may still be local: with SYN cookies, a server can keep it out of the table.
     return is_here or _is_local(peer[0]), None
 
@@ -119,12 +122,10 @@ def _sockets(wanted: Set[str], port: int) -> List[Tuple[List[str], List[int]]]:
                     if fields[3] == _LISTEN and fields[1].endswith(f":{port:04X}"):
                         listeners.append((fields[1], int(fields[7])))
                     elif " ".join(fields[1:3]) in wanted:
-                        users = [
-                            user
-                            for address, user in listeners
-                            if address == fields[1] or int(address.partition(":")[0], 16) == 0
-                        ]
-                        found.append((fields, users))
+                        exact = [user for at, user in listeners if at == fields[1]]
+                        wildcard = [user for at, user in listeners if at.lstrip("0")[0] == ":"]
+                        # Like the kernel, prefer a listener with the exact address.
+                        found.append((fields, exact or wildcard))
         except FileNotFoundError:
             pass  # The table is missing if the kernel has no IPv6.
     return found
