@@ -13,6 +13,7 @@ use jsonwebtoken::{
 use serde::{Deserialize, Serialize};
 
 use crate::authenticator::Principal;
+use crate::token_keys::TOKEN_BYTES_MAX;
 
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
 const LIFETIME_S: u64 = 300;
@@ -61,6 +62,10 @@ impl AgentKey {
 
     fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
+        // The token may name the principal of an issuer's largest token, and has a few claims of its own.
+        if token.len() > 2 * TOKEN_BYTES_MAX {
+            return None;
+        }
         let mut rules = Validation::new(Algorithm::HS256);
         rules.set_audience(&[&self.agent_id]);
         rules.set_required_spec_claims(&["exp", "aud"]);
