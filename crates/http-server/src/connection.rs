@@ -29,6 +29,10 @@ const HTTP2: &[u8] = b"PRI * H";
 /// even for a typical request.
 const FREE_HEAD_BYTES: usize = 16 * 1024;
 
+/// Maximum number of received bytes that an idle HTTP/2 connection can keep in memory. Each of the hundred entries of
+/// its HPACK table can refer to a different read buffer of the `h2` crate.
+const HPACK_BYTES_MAX: usize = 4 << 20;
+
 /// Response to an HTTP/1.1 request that times out.
 const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 36\r\n\r\n\
@@ -50,6 +54,9 @@ pub(crate) struct Connection {
     write_deadline: Deadline,
     /// Memory held by an incomplete request.
     incomplete: MemoryGauge,
+    /// Received bytes that the HPACK table may keep in memory, and the gauge that counts them.
+    hpack_bytes: usize,
+    hpack: MemoryGauge,
 }
 
 #[derive(Debug)]
@@ -115,7 +122,9 @@ impl Connection {
             pacer: StreamPacer::default(),
             read_deadline,
             write_deadline: Deadline::default(),
-            incomplete: MemoryGauge::new(memory, FREE_HEAD_BYTES),
+            incomplete: MemoryGauge::new(Arc::clone(&memory), FREE_HEAD_BYTES),
+            hpack_bytes: 0,
+            hpack: MemoryGauge::new(memory, FREE_HEAD_BYTES),
         }
     }
 
@@ -125,6 +134,13 @@ impl Connection {
     fn count_incomplete(&self, room: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
         self.incomplete.set(room + if is_head { self.reading.head } else { 0 });
+    }
+
+    /// Counts what the HPACK table of an unauthenticated peer may keep in memory. The estimate is far too high for
+    /// ordinary clients, so authenticated peers are exempt.
+    fn count_hpack(&mut self, received: usize) {
+        self.hpack_bytes = (self.hpack_bytes + received).min(HPACK_BYTES_MAX);
+        self.hpack.set(if self.permit.is_unauthenticated() { self.hpack_bytes } else { 0 });
     }
 
     fn is_http2(&self) -> bool {
@@ -203,6 +219,7 @@ impl AsyncRead for Connection {
         }
         if this.may_be_http2() {
             this.request_frames.received(new)?;
+            this.count_hpack(new.len());
         }
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
         // belong to a request: they may acknowledge a ping, for example.

@@ -3,7 +3,7 @@
 //! A peer can make the server buffer a partial TLS handshake, bodies just too small to count against the memory budget,
 //! or data for queued requests. Thousands of connections with half a megabyte each would exhaust memory. Every byte
 //! from an unauthenticated peer therefore counts against its connection's memory, until all the peer's requests are
-//! answered. Even then, [`RETAINED_BYTES_MAX`] stay counted.
+//! answered.
 
 use std::io;
 use std::pin::Pin;
@@ -20,18 +20,14 @@ use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 /// few small requests therefore count as zero.
 const STEP: usize = 16 * 1024;
 
-/// Maximum number of received bytes that an idle connection can keep in memory. Each of the hundred entries of its HPACK
-/// table can refer to a different read buffer of the `h2` crate.
-const RETAINED_BYTES_MAX: usize = 4 << 20;
-
 #[derive(Debug)]
 pub(crate) struct MeteredSocket {
     stream: TcpStream,
     permit: Arc<ConnectionPermit>,
-    /// Received bytes that may still be in memory.
+    /// Bytes received since the connection was last idle.
     received: usize,
-    /// The connection's request count when `received` was last reduced. If the count has grown and no request is in
-    /// progress, the connection has become idle again, and `received` is reduced.
+    /// The connection's request count when `received` was last reset. If the count has grown and no request is in
+    /// progress, the connection has become idle again, and `received` is reset.
     requests: u64,
     counted: MemoryGauge,
 }
@@ -51,7 +47,7 @@ impl MeteredSocket {
         }
         let requests = self.permit.requests();
         if requests != self.requests && !self.permit.is_busy() {
-            (self.requests, self.received) = (requests, self.received.min(RETAINED_BYTES_MAX));
+            (self.requests, self.received) = (requests, 0);
         }
         self.received = self.received.saturating_add(new);
         self.counted.set(self.received - self.received % STEP);

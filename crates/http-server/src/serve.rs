@@ -1,6 +1,7 @@
 //! The accept loop and request dispatch.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -145,7 +146,7 @@ pub async fn serve(
             let (memory, data) = (Arc::clone(&unread), UnreadData::new(Arc::clone(&unread)));
             let connection =
                 Connection::new(stream, limits, Arc::clone(&permit), memory, Arc::clone(&data));
-            let served = Arc::new(served);
+            let (served, polled_data) = (Arc::new(served), Arc::clone(&data));
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway(&request));
                 let request_memory = served.gauge();
@@ -162,7 +163,12 @@ pub async fn serve(
             let requests = NewRequests::default();
             let builder = builder(limits.peer, requests.clone());
             // Box the connection, so that `with_requests` owns it and can drop it.
-            let serving = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
+            let mut http = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
+            let serving = poll_fn(move |context| {
+                let polled = http.as_mut().poll(context);
+                polled_data.record_poll();
+                polled
+            });
             let is_unauthenticated = || permit.is_unauthenticated();
             let serving = pin!(with_requests(serving, requests, is_unauthenticated));
             let mut serving = pin!(share_threads(serving, priority));

@@ -6,7 +6,7 @@
 //! request bodies return.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -16,7 +16,7 @@ use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::connection_limiter::lock;
-use crate::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
+use crate::frame_scanner::{CONTINUATION, DATA, FrameHeader, HEAD_BYTES, HEADERS};
 use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Size of one read buffer of the `h2` crate, which is at most what one frame keeps in memory.
@@ -31,8 +31,12 @@ const FREE_UNREAD_BYTES: usize = 16 * 1024;
 /// The unread DATA frames of one connection.
 #[derive(Debug)]
 pub(crate) struct UnreadData {
-    /// Number of requests that may have unread frames. If there is none, all frames were read or discarded.
+    /// Number of request bodies that may have unread frames.
     lagging_bodies: AtomicUsize,
+    /// True if hyper may hold new requests. It reads all available frames before it passes on the first request.
+    has_new_requests: AtomicBool,
+    /// True if the last frame carries headers. The frame may be incomplete, so its request may still be to come.
+    ends_with_headers: AtomicBool,
     backlog: Mutex<Backlog>,
     gauge: MemoryGauge,
 }
@@ -68,44 +72,56 @@ impl Backlog {
 impl UnreadData {
     pub(crate) fn new(memory: Arc<ConnectionMemory>) -> Arc<Self> {
         let gauge = MemoryGauge::new(memory, FREE_UNREAD_BYTES);
-        Arc::new(Self { lagging_bodies: AtomicUsize::new(0), backlog: Mutex::default(), gauge })
+        Arc::new(Self {
+            lagging_bodies: AtomicUsize::new(0),
+            has_new_requests: AtomicBool::new(false),
+            ends_with_headers: AtomicBool::new(false),
+            backlog: Mutex::default(),
+            gauge,
+        })
     }
 
-    /// Records that the connection has received `bytes` bytes, in which `frames` begin. Each HEADERS frame among them
-    /// must open a new stream.
+    /// Records that the connection has received `bytes` bytes, in which `frames` begin.
     pub(crate) fn record_received(&self, bytes: usize, frames: impl Iterator<Item = FrameHeader>) {
         self.update(|backlog| {
             backlog.shared_bytes = backlog.shared_bytes.saturating_add(bytes);
             for frame in frames {
-                match frame.kind {
-                    DATA if frame.length > 0 => backlog.receive(frame),
-                    // hyper reads all available frames before it passes on the first request, so a request lags until
-                    // `track` is called.
-                    HEADERS => _ = self.lagging_bodies.fetch_add(1, Ordering::Relaxed),
-                    _ => {}
+                let is_headers = matches!(frame.kind, HEADERS | CONTINUATION);
+                self.has_new_requests.fetch_or(is_headers, Ordering::Relaxed);
+                self.ends_with_headers.store(is_headers, Ordering::Relaxed);
+                if frame.kind == DATA && frame.length > 0 {
+                    backlog.receive(frame);
                 }
             }
         });
     }
 
-    /// Wraps the body of a new request, so that the frames that its handler reads are no longer counted.
-    pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
-        let mut reader = None;
-        if request.version() == Version::HTTP_2 {
-            // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
-            let is_agent = request.uri().path().starts_with("/mezzo.internal.");
-            if !request.body().is_end_stream() && !is_agent {
-                reader = Some(Reader::new(Arc::clone(self)));
-            }
-            self.lagging_bodies.fetch_sub(1, Ordering::Relaxed);
+    /// Records that hyper has been polled, and so has passed on or refused every request whose headers are complete.
+    pub(crate) fn record_poll(&self) {
+        if !self.ends_with_headers.load(Ordering::Relaxed)
+            && self.has_new_requests.swap(false, Ordering::Relaxed)
+        {
             self.update(|_| {});
         }
+    }
+
+    /// Wraps the body of a new request, so that the frames that its handler reads are no longer counted.
+    pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
+        // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
+        let is_agent = request.uri().path().starts_with("/mezzo.internal.");
+        let is_tracked =
+            request.version() == Version::HTTP_2 && !request.body().is_end_stream() && !is_agent;
+        let reader = is_tracked.then(|| Reader::new(Arc::clone(self)));
         request.map(|body| TrackedBody { body, reader })
     }
 
     fn update(&self, change: impl FnOnce(&mut Backlog)) {
         let mut backlog = lock(&self.backlog);
-        let is_lagging = || self.lagging_bodies.load(Ordering::Relaxed) > 0;
+        // Unless a request lags, all frames were read or discarded.
+        let is_lagging = || {
+            self.lagging_bodies.load(Ordering::Relaxed) > 0
+                || self.has_new_requests.load(Ordering::Relaxed)
+        };
         if backlog.unread_frames == 0 || !is_lagging() {
             *backlog = Backlog { peak_frames: backlog.peak_frames, ..Backlog::default() };
         }

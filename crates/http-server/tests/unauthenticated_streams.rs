@@ -86,8 +86,7 @@ async fn limits_memory_of_unauthenticated_peers() {
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests in memory. The
-/// server does not tell HTTP/1.1 and HTTP/2 apart here, so this test uses the simpler protocol.
+/// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests in memory.
 #[tokio::test]
 async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
     let router = authenticator().before(Router::new().route("/watch", get(async || "begun")));
@@ -97,14 +96,22 @@ async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
     let (limiter, budget) = (ConnectionLimiter::new(CONNECTIONS, true), Budget::new(1 << 20));
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
 
-    let request =
-        format!("GET /watch HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n", "x".repeat(8000));
-    let mut stranger = TcpStream::connect(address).await.unwrap();
-    for _ in 0..300 {
-        let _ = stranger.write_all(request.as_bytes()).await;
-        let read = timeout(TEST_TIMEOUT, stranger.read(&mut [0; 4096])).await.unwrap();
-        if !matches!(read, Ok(1..)) {
-            return;
+    let mut stranger = burst(address, "/watch", b"", 1, 1).await;
+    for id in (3_u32..).step_by(2).take(300) {
+        // Send a frame of an unknown type with 8192 bytes, and then `GET /watch`.
+        let filler = [&b"\0\x20\0\xf0\0\0\0\0\0"[..], &[0; 8192]].concat();
+        let headers = b"\x82\x86\x44\x06/watch\x01\x09localhost";
+        let request = [&[0, 0, headers.len() as u8, 1, 5], &id.to_be_bytes()[..], headers].concat();
+        let _ = stranger.write_all(&[filler, request].concat()).await;
+        let mut received = Vec::new();
+        while !String::from_utf8_lossy(&received).contains("begun") {
+            if !matches!(
+                timeout(TEST_TIMEOUT, stranger.read_buf(&mut received)).await.unwrap(),
+                Ok(1..)
+            ) {
+                assert!(id > 100, "the connection was closed after only {} requests", id / 2);
+                return;
+            }
         }
     }
     panic!("the server should close the connection");

@@ -198,6 +198,17 @@ async fn closes_a_connection_with_many_tiny_frames() {
     assert!(!survives(400_000, &batches).await);
 }
 
+/// A proxy may send a malformed request on a connection that it shares between clients.
+#[tokio::test]
+async fn does_not_count_discarded_data_after_a_refused_request() {
+    // The request has no `:scheme`. The server resets its stream and discards its frames.
+    let refused = frame(HEADERS, END_HEADERS, 0, &[POST, 0x84]);
+    let pair = [frame(DATA, 0, 0, &[0; 256]), frame(0xf0, 0, 0, &[0; 16_000])].concat();
+    let mut batches = vec![pair.repeat(10); 20];
+    batches[0] = refused;
+    assert!(survives(MEMORY_LIMIT, &batches).await);
+}
+
 /// Agents keep their streams open for ever, so a small leak per stream would exceed the limit in a large cluster.
 #[tokio::test]
 async fn stops_counting_headers_and_messages_of_a_long_lived_stream() {
