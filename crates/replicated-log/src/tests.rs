@@ -597,7 +597,9 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     drop(open(dir.path()));
 
     // Dropping the event receiver also stops the log. The log's thread notices this only when a proposal wakes it.
-    let (log, events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
+    let store = open(dir.path());
+    std::mem::forget(store.clone()); // A thread that closes RocksDB while the process exits would abort it.
+    let (log, events) = Log::start(store, &Config::new(1), 0).expect("starts");
     drop(events);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
     // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full, until the log notices

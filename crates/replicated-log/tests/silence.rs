@@ -100,4 +100,9 @@ fn silent_leader_is_replaced_and_steps_down() {
             _ => {}
         }
     }
+    // A thread that closes RocksDB while the process exits would abort it, so wait until the logs have stopped.
+    for (log, mut events) in logs.into_values() {
+        drop(log);
+        while events.blocking_recv().is_some() {}
+    }
 }

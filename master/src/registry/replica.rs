@@ -477,6 +477,8 @@ mod tests {
     async fn asks(masters: u64) -> bool {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(dir.path()).expect("opens");
+        // A thread that closes RocksDB while the process exits would abort it.
+        std::mem::forget(store.store().clone());
         let mut node = NodeIdentity::alone();
         node.founded = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
         let (replica, _) =

@@ -256,6 +256,8 @@ mod tests {
             let dir = TempDir::new().expect("a directory");
             let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE]));
             let store = Store::open(dir.path(), &layout).expect("opens");
+            // A thread that closes RocksDB while the process exits would abort it.
+            std::mem::forget(store.clone());
             let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
             let config = Config { founders: vec![1, 2], state: Some(state), ..Config::new(1) };
             let (log, events) = Log::start(store, &config, 0).expect("starts");
