@@ -12,10 +12,14 @@ pub(crate) const HEADERS: u8 = 1;
 pub(crate) const WINDOW_UPDATE: u8 = 8;
 pub(crate) const CONTINUATION: u8 = 9;
 
+/// Flag of the last HEADERS or CONTINUATION frame of a request.
+pub(crate) const END_HEADERS: u8 = 4;
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FrameHeader {
     /// The frame type, such as [`DATA`].
     pub(crate) kind: u8,
+    pub(crate) flags: u8,
     /// Length of the payload in bytes.
     pub(crate) length: usize,
     pub(crate) stream: u32,
@@ -38,6 +42,11 @@ impl Default for FrameScanner {
 }
 
 impl FrameScanner {
+    /// Returns whether the payload of the last frame has not arrived in full.
+    pub(crate) fn is_within_payload(&self) -> bool {
+        self.skip > 0
+    }
+
     /// Consumes `bytes` up to the end of the next frame header, and returns that header. Returns `None` if `bytes`
     /// ends before the header is complete.
     pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
@@ -50,11 +59,11 @@ impl FrameScanner {
         if self.arrived < HEAD_BYTES {
             return None;
         }
-        let [high, middle, low, kind, _flags, stream @ ..] = self.head;
+        let [high, middle, low, kind, flags, stream @ ..] = self.head;
         self.arrived = 0;
         self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;
         // The highest bit is reserved, and not part of the stream id.
         let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);
-        Some(FrameHeader { kind, length: self.skip, stream })
+        Some(FrameHeader { kind, flags, length: self.skip, stream })
     }
 }

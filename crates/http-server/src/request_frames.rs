@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::frame_scanner::{FrameScanner, HEADERS};
+use crate::frame_scanner::{CONTINUATION, END_HEADERS, FrameHeader, FrameScanner, HEADERS};
 use crate::unread_data::UnreadData;
 
 /// Follows the request frames of one connection.
@@ -16,12 +16,13 @@ pub(crate) struct RequestFrames {
     scanner: FrameScanner,
     /// The highest stream id that the peer has opened.
     last_stream: u32,
+    last_frame: Option<FrameHeader>,
     unread: Arc<UnreadData>,
 }
 
 impl RequestFrames {
     pub(crate) fn new(unread: Arc<UnreadData>) -> Self {
-        Self { scanner: FrameScanner::default(), last_stream: 0, unread }
+        Self { scanner: FrameScanner::default(), last_stream: 0, last_frame: None, unread }
     }
 
     /// Scans received bytes.
@@ -31,12 +32,17 @@ impl RequestFrames {
     pub(crate) fn received(&mut self, bytes: &[u8]) -> io::Result<()> {
         let (mut rest, mut has_trailers) = (bytes, false);
         let frames = std::iter::from_fn(|| self.scanner.next(&mut rest)).inspect(|frame| {
+            self.last_frame = Some(*frame);
             if frame.kind == HEADERS {
                 has_trailers |= frame.stream <= self.last_stream;
                 self.last_stream = frame.stream;
             }
         });
         self.unread.record_received(bytes.len(), frames);
+        self.unread.set_incomplete_headers(self.last_frame.is_some_and(|frame| {
+            matches!(frame.kind, HEADERS | CONTINUATION)
+                && (frame.flags & END_HEADERS == 0 || self.scanner.is_within_payload())
+        }));
         if has_trailers {
             return Err(io::Error::other("the peer sent HTTP/2 request trailers"));
         }

@@ -16,7 +16,7 @@ use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::connection_limiter::lock;
-use crate::frame_scanner::{CONTINUATION, DATA, FrameHeader, HEAD_BYTES, HEADERS};
+use crate::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
 use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Size of one read buffer of the `h2` crate, which is at most what one frame keeps in memory.
@@ -35,8 +35,8 @@ pub(crate) struct UnreadData {
     lagging_bodies: AtomicUsize,
     /// True if hyper may hold new requests. It reads all available frames before it passes on the first request.
     has_new_requests: AtomicBool,
-    /// True if the last frame carries headers. The frame may be incomplete, so its request may still be to come.
-    ends_with_headers: AtomicBool,
+    /// True if the headers of the latest request have not arrived in full.
+    has_incomplete_headers: AtomicBool,
     backlog: Mutex<Backlog>,
     gauge: MemoryGauge,
 }
@@ -75,7 +75,7 @@ impl UnreadData {
         Arc::new(Self {
             lagging_bodies: AtomicUsize::new(0),
             has_new_requests: AtomicBool::new(false),
-            ends_with_headers: AtomicBool::new(false),
+            has_incomplete_headers: AtomicBool::new(false),
             backlog: Mutex::default(),
             gauge,
         })
@@ -86,19 +86,22 @@ impl UnreadData {
         self.update(|backlog| {
             backlog.shared_bytes = backlog.shared_bytes.saturating_add(bytes);
             for frame in frames {
-                let is_headers = matches!(frame.kind, HEADERS | CONTINUATION);
-                self.has_new_requests.fetch_or(is_headers, Ordering::Relaxed);
-                self.ends_with_headers.store(is_headers, Ordering::Relaxed);
-                if frame.kind == DATA && frame.length > 0 {
-                    backlog.receive(frame);
+                match frame.kind {
+                    HEADERS => self.has_new_requests.store(true, Ordering::Relaxed),
+                    DATA if frame.length > 0 => backlog.receive(frame),
+                    _ => {}
                 }
             }
         });
     }
 
+    pub(crate) fn set_incomplete_headers(&self, is_incomplete: bool) {
+        self.has_incomplete_headers.store(is_incomplete, Ordering::Relaxed);
+    }
+
     /// Records that hyper has been polled, and so has passed on or refused every request whose headers are complete.
     pub(crate) fn record_poll(&self) {
-        if !self.ends_with_headers.load(Ordering::Relaxed)
+        if !self.has_incomplete_headers.load(Ordering::Relaxed)
             && self.has_new_requests.swap(false, Ordering::Relaxed)
         {
             self.update(|_| {});

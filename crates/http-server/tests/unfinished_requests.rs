@@ -46,6 +46,7 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
     let router = Router::new()
         .route("/", get(async || "answer"))
         .route("/upload", post(upload))
+        .route("/ignores-body", post(std::future::pending::<()>))
         .route("/stalled", any(stall))
         .route(CONNECT, post(upload))
         .route("/mezzo.v1.Open/Connect", post(open_stream));
@@ -201,11 +202,11 @@ async fn closes_a_connection_with_many_tiny_frames() {
 /// A proxy may send a malformed request on a connection that it shares between clients.
 #[tokio::test]
 async fn does_not_count_discarded_data_after_a_refused_request() {
-    // The request has no `:scheme`. The server resets its stream and discards its frames.
+    // The request has no `:scheme`. The server resets its stream.
     let refused = frame(HEADERS, END_HEADERS, 0, &[POST, 0x84]);
-    let pair = [frame(DATA, 0, 0, &[0; 256]), frame(0xf0, 0, 0, &[0; 16_000])].concat();
+    let pair = [frame(DATA, 0, 1, &[0; 256]), frame(0xf0, 0, 0, &[0; 16_000])].concat();
     let mut batches = vec![pair.repeat(10); 20];
-    batches[0] = refused;
+    batches[0] = [refused, unfinished_post(1, "/ignores-body", b"", b"{")].concat();
     assert!(survives(MEMORY_LIMIT, &batches).await);
 }
 
