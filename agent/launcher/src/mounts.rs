@@ -11,7 +11,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{Mount, MountSource};
-use mezzo_agent_sys::{MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids};
+use mezzo_agent_sys::{
+    MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids, seal_read_only,
+};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
@@ -101,7 +103,7 @@ impl<'a> OpenMount<'a> {
         }
         forbid_at(source.as_fd(), MountRestriction::Privileges)?;
         if mount.read_only {
-            forbid_at(source.as_fd(), MountRestriction::Writing)?;
+            seal_read_only(source.as_fd())?;
         }
         Ok(OpenMount { mount, source: Some(source) })
     }

@@ -121,6 +121,16 @@ pub fn forbid_at(mount: BorrowedFd<'_>, what: MountRestriction) -> io::Result<()
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, what.attributes())
 }
 
+/// Makes an open mount and all mounts below it read-only and private. Otherwise a file system that the host mounts there
+/// later would appear in the mount, and would be writable.
+pub fn seal_read_only(mount: BorrowedFd<'_>) -> io::Result<()> {
+    let attributes = libc::mount_attr {
+        propagation: libc::MS_PRIVATE,
+        ..MountRestriction::Writing.attributes()
+    };
+    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, attributes)
+}
+
 /// Makes a detached bind mount from [`copy_mount`] writable, even if the original mount is read-only.
 pub fn allow_writing(mount: BorrowedFd<'_>) -> io::Result<()> {
     let attributes = libc::mount_attr { attr_clr: libc::MOUNT_ATTR_RDONLY, ..UNCHANGED };

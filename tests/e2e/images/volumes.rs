@@ -139,6 +139,42 @@ fn link_cannot_redirect_a_volume_to_the_root_directory() {
     assert_failed(&output, "cannot mount the volume at \"/link\"");
 }
 
+/// The attack: a task waits until the host mounts a file system below its read-only volume, and then writes to it.
+#[test]
+fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Result<()> {
+    const NONE: Option<&str> = None;
+    let host = tempfile::tempdir()?;
+    let (volume, late) = (host.path(), host.path().join("late"));
+    // Share the mount, as systemd does with all mounts of the host.
+    mount(NONE, volume, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
+    let attack = || {
+        mount(NONE, volume, NONE, MsFlags::MS_SHARED, NONE)?;
+        fs::create_dir(&late)?;
+        let fixture = Fixture::start(&[&format!("--allowed-host-paths={}:ro", volume.display())]);
+        let script = "until test -e in/go; do sleep 0.05; done; touch in/late/file; echo tried";
+        let option = format!("--volume={}:in:ro", volume.display());
+        fixture.mezzo(&[
+            "run",
+            "--detach",
+            "--name=waits",
+            "--user=nobody",
+            &option,
+            "--",
+            "sh",
+            "-c",
+            script,
+        ]);
+        mount(NONE, &late, Some("tmpfs"), MsFlags::empty(), NONE)?;
+        fs::write(volume.join("go"), "")?;
+        assert!(fixture.mezzo(&["logs", "--follow", "waits"]).contains("tried"));
+        anyhow::Ok(late.join("file").exists())
+    };
+    let has_written = attack();
+    umount2(volume, MntFlags::MNT_DETACH)?;
+    assert!(!has_written?, "the task wrote to its read-only volume");
+    Ok(())
+}
+
 /// The attack: through the host's procfs, a task reads the secrets and the sandbox of another task of its user.
 #[test]
 fn host_path_cannot_show_the_processes_of_the_host() {
