@@ -1,5 +1,6 @@
 //! Exit statuses and limit violations of containers.
 
+use mezzo_proto::storage::v1::LimitationRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 
@@ -33,6 +34,18 @@ pub struct Limitation {
     pub message: String,
     /// Resources whose limit was reached, with the amounts used.
     pub resources: Vec<v1::Resource>,
+}
+
+impl From<Limitation> for LimitationRecord {
+    fn from(Limitation { reason, message, resources }: Limitation) -> Self {
+        LimitationRecord { reason: reason.into(), message, resources }
+    }
+}
+
+impl From<LimitationRecord> for Limitation {
+    fn from(record: LimitationRecord) -> Self {
+        Limitation { reason: record.reason(), message: record.message, resources: record.resources }
+    }
 }
 
 #[cfg(test)]

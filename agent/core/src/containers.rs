@@ -144,17 +144,22 @@ impl Core {
         }
     }
 
-    pub(crate) fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
-        match self.live_owner(id) {
-            Some(ContainerOwner::Task(key)) => {
-                self.update_task(&key, |task| task.note_limitation(limitation));
-            }
-            Some(ContainerOwner::Executor(key)) => {
-                self.executors.update(&key, |executor| executor.note_limitation(limitation));
-            }
-            None => {}
+    fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
+        // Checkpoint the limitation first. Destroying the container removes the kernel's evidence, such as the cgroup's
+        // count of OOM kills, and the agent may crash before it has checkpointed the terminal update.
+        if self.live_owner(id).is_some() && self.containers.limitation(id).is_none() {
+            self.containers.set_limitation(id, limitation);
+            self.persist_container(id);
         }
         self.containers.destroy(id, &mut self.output);
+    }
+
+    /// Destroys a recovered container if it has exceeded a limit, according to its checkpoint record or to what the
+    /// restarted agent `observed`.
+    pub(crate) fn recover_limitation(&mut self, id: &ContainerId, observed: Option<Limitation>) {
+        if let Some(limitation) = observed.or_else(|| self.containers.limitation(id).cloned()) {
+            self.container_limited(id, limitation);
+        }
     }
 
     pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: CommandExit) {

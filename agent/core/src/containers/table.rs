@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_agent_container::Limitation;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::container_status::ResolvedImage;
@@ -39,6 +40,7 @@ struct Container {
     process: Option<Process>,
     destroying: bool,
     image: Option<ResolvedImage>,
+    limitation: Option<Limitation>,
 }
 
 impl Containers {
@@ -70,6 +72,17 @@ impl Containers {
         }
     }
 
+    /// Returns the first resource limit that the container exceeded.
+    pub(crate) fn limitation(&self, id: &ContainerId) -> Option<&Limitation> {
+        self.by_id.get(id)?.limitation.as_ref()
+    }
+
+    pub(super) fn set_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
+        if let Some(container) = self.by_id.get_mut(id) {
+            container.limitation = Some(limitation);
+        }
+    }
+
     /// Adds a container, unless it is known already.
     pub(crate) fn add(&mut self, id: ContainerId, owner: ContainerOwner) {
         self.by_id.entry(id).or_insert(Container {
@@ -77,6 +90,7 @@ impl Containers {
             process: None,
             destroying: false,
             image: None,
+            limitation: None,
         });
     }
 
@@ -86,9 +100,10 @@ impl Containers {
         let ContainerRecord { pid, start_time_ticks, .. } = record;
         let process = (pid != 0).then_some(Process { pid, start_time_ticks });
         let owner = ContainerOwner::Task((record.framework_id.into(), record.executor_id.into()));
+        let limitation = record.limitation.map(Limitation::from);
         self.by_id.insert(
             record.container_id.into(),
-            Container { owner, process, destroying: false, image: record.image },
+            Container { owner, process, destroying: false, image: record.image, limitation },
         );
     }
 
@@ -162,6 +177,7 @@ impl Containers {
             start_time_ticks,
             resources,
             image: container.image.clone(),
+            limitation: container.limitation.clone().map(Into::into),
             ..ContainerRecord::default()
         })
     }

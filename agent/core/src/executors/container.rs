@@ -83,7 +83,7 @@ impl Core {
         self.output.view(ViewChange::ExecutorGone(key.0.clone(), key.1.clone()));
         self.statistics.executors_ended += 1;
         executor.close_stream("the executor ended", &mut self.output);
-        let cause = executor.exit_cause(ending);
+        let cause = executor.exit_cause(&self.containers, ending);
         for task in executor.task_keys(key) {
             let status = match &cause {
                 ExitCause::Limitation(limitation) => self.limitation_status(now, &task, limitation),

@@ -60,7 +60,6 @@ pub(crate) struct Executor {
     used: bool,
     /// The agent's reason for destroying the container.
     failure: Option<Failure>,
-    limitation: Option<Limitation>,
 }
 
 impl Executor {
@@ -82,7 +81,6 @@ impl Executor {
             queue: Queue::default(),
             used: false,
             failure: None,
-            limitation: None,
         }
     }
 
@@ -292,16 +290,11 @@ impl Executor {
         self.queue.clear();
     }
 
-    /// Remembers the first limit that the container exceeded.
-    pub(crate) fn note_limitation(&mut self, limitation: Limitation) {
-        self.limitation.get_or_insert(limitation);
-    }
-
     /// Returns the cause of the executor's exit. An exceeded limit takes precedence.
-    pub(super) fn exit_cause(&self, ending: CommandExit) -> ExitCause {
+    pub(super) fn exit_cause(&self, containers: &Containers, ending: CommandExit) -> ExitCause {
         let terminated =
             |message| ExitCause::Failure(Failure::failed(Reason::ExecutorTerminated, message));
-        match (&self.limitation, &self.failure, ending) {
+        match (containers.limitation(&self.container), &self.failure, ending) {
             (Some(limitation), _, _) => ExitCause::Limitation(limitation.clone()),
             (None, Some(failure), _) => ExitCause::Failure(failure.clone()),
             (None, None, CommandExit::Status(status)) => {

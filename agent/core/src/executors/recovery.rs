@@ -115,14 +115,10 @@ impl Core {
                     self.container_started(now, id, Process { pid, start_time_ticks });
                 }
                 self.await_executor(now, key);
-                if let Some(limitation) = limitation {
-                    self.container_limited(id, limitation);
-                }
+                self.recover_limitation(id, limitation);
             }
             ObservedState::Ended { ending, limitation } => {
-                if let Some(limitation) = limitation {
-                    self.container_limited(id, limitation);
-                }
+                self.recover_limitation(id, limitation);
                 self.container_exited(now, id, ending);
             }
         }

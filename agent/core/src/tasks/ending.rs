@@ -55,7 +55,8 @@ impl Core {
             CommandExit::Status(status) => Some(Exit::from_wait_status(status)),
             CommandExit::Unknown => None,
         };
-        let limitation = self.tasks.get(key).and_then(Task::limitation);
+        let container = self.tasks.get(key).and_then(Task::container);
+        let limitation = container.and_then(|id| self.containers.limitation(id));
         let mut status = match limitation {
             // If the container exceeded a resource limit, report that as the cause of the exit, even if the task was
             // also being killed.

@@ -105,14 +105,10 @@ impl Core {
                         self.containers.destroy(id, &mut self.output);
                     }
                 }
-                if let Some(limitation) = limitation {
-                    self.container_limited(id, limitation);
-                }
+                self.recover_limitation(id, limitation);
             }
             ObservedState::Ended { ending, limitation } => {
-                if let Some(limitation) = limitation {
-                    self.container_limited(id, limitation);
-                }
+                self.recover_limitation(id, limitation);
                 self.container_exited(now, id, ending);
             }
         }

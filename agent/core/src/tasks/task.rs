@@ -4,7 +4,7 @@ mod command;
 mod kill;
 mod record;
 
-use mezzo_agent_container::{CheckKind, Limitation};
+use mezzo_agent_container::CheckKind;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::network_info::IpAddress;
@@ -36,7 +36,6 @@ pub(crate) struct Task {
     latest: Option<Box<v1::TaskStatus>>,
     latest_bytes: usize,
     kill: Option<Kill>,
-    limitation: Option<Limitation>,
     /// Start time of the command.
     started_unix_ns: Option<i64>,
     checks: Option<Box<Checks>>,
@@ -80,7 +79,6 @@ impl Task {
             latest: None,
             latest_bytes: 0,
             kill: None,
-            limitation: None,
             started_unix_ns: None,
             checks: None,
             recovered_health_failures: 0,
@@ -115,10 +113,6 @@ impl Task {
 
     pub(crate) fn latest(&self) -> Option<&v1::TaskStatus> {
         self.latest.as_deref()
-    }
-
-    pub(super) fn limitation(&self) -> Option<&Limitation> {
-        self.limitation.as_ref()
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -178,11 +172,6 @@ impl Task {
 
     pub(crate) fn abandon(&mut self) {
         self.abandoned = true;
-    }
-
-    /// Remembers the first limit that the container exceeded.
-    pub(crate) fn note_limitation(&mut self, limitation: Limitation) {
-        self.limitation.get_or_insert(limitation);
     }
 
     /// Moves the task to a new status. Returns whether the state differs from the previous status.

@@ -27,11 +27,7 @@ fn check(story: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i3
     if let Some(reason) = story.limited {
         let message = "Memory limit exceeded: Requested: 32MB Maximum Used: 32MB".to_owned();
         let resources = vec![v1::Resource { name: "mem".into(), ..Default::default() }];
-        let limitation = Limitation { reason, message, resources };
-        world.handle(Input::Container(ContainerEvent::Limited {
-            container: container.clone(),
-            limitation,
-        }));
+        world.limited(&container, Limitation { reason, message, resources });
     }
     let ending =
         if story.unknown { CommandExit::Unknown } else { CommandExit::Status(story.wait_status) };
@@ -108,7 +104,7 @@ fn terminal_statuses_match_mesos() {
 }
 
 #[test]
-fn exceeded_limit_destroys_container_immediately() {
+fn exceeded_limit_is_checkpointed_before_container_is_destroyed() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
@@ -117,8 +113,8 @@ fn exceeded_limit_destroys_container_immediately() {
         message: "full".into(),
         resources: Vec::new(),
     };
-    world.handle(Input::Container(ContainerEvent::Limited { container, limitation }));
-    assert_eq!(world.transcript(), "destroy after 3");
+    world.limited(&container, limitation);
+    assert_eq!(world.transcript(), "persist container with pid 42\ndestroy after 4");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mezzo_agent_container::{CommandExit, ContainerEvent, ObservedState};
+use mezzo_agent_container::{CommandExit, ContainerEvent, Limitation, ObservedState};
 use mezzo_proto::internal::v1::{
     Acknowledge, AgentTask, AgentToMaster, KillTask, LaunchPosition, MasterToAgent, Registered,
     RunTask, ShutdownFramework, StatusUpdate, agent_to_master, master_to_agent,
@@ -246,6 +246,11 @@ impl World {
             pid: 42,
             start_time_ticks: 4200,
         }));
+    }
+
+    pub fn limited(&mut self, container: &ContainerId, limitation: Limitation) {
+        let container = container.clone();
+        self.handle(Input::Container(ContainerEvent::Limited { container, limitation }));
     }
 
     pub fn exited(&mut self, container: &ContainerId, status: i32) {

@@ -18,6 +18,11 @@ fn ended(status: i32) -> ObservedState {
     ObservedState::Ended { ending: CommandExit::Status(status), limitation: None }
 }
 
+fn out_of_memory() -> Limitation {
+    let reason = Reason::ContainerLimitationMemory;
+    Limitation { reason, message: "full".into(), resources: Vec::new() }
+}
+
 /// Sets up a task with `before`, then restarts the agent, which finds the task's container in the state `found`.
 /// Asserts that the transcript of the effects equals `expected`.
 fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<ObservedState>, expected: &str) {
@@ -163,14 +168,29 @@ fn grace_period_runs_while_agent_is_down() {
 fn reports_limit_exceeded_while_agent_was_down() {
     let mut world = World::registered();
     let container = world.running("t");
-    let limitation = Some(Limitation {
-        reason: Reason::ContainerLimitationMemory,
-        message: "full".into(),
-        resources: Vec::new(),
-    });
-    let ending = CommandExit::Status(9);
+    let (ending, limitation) = (CommandExit::Status(9), Some(out_of_memory()));
     world.restart(config(), &[(&container, ObservedState::Ended { ending, limitation })]);
     assert_eq!(world.latest("t").reason(), Reason::ContainerLimitationMemory);
+}
+
+/// The agent crashes while it destroys the container. The cgroup, which counted the OOM kill, is already gone.
+#[test]
+fn reports_limit_exceeded_just_before_crash() {
+    let mut world = World::registered();
+    let container = world.running("t");
+    world.limited(&container, out_of_memory());
+    world.restart(config(), &[(&container, ended(9))]);
+    let status = world.latest("t");
+    assert_eq!((status.reason(), status.message()), (Reason::ContainerLimitationMemory, "full"));
+}
+
+#[test]
+fn destroys_running_container_that_exceeded_limit_before_crash() {
+    let mut world = World::registered();
+    let container = world.running("t");
+    world.limited(&container, out_of_memory());
+    world.restart(config(), &[(&container, alive())]);
+    assert_eq!(world.transcript(), "destroy after 0");
 }
 
 #[test]

@@ -83,14 +83,24 @@ fn exceeded_limit_becomes_task_reason() {
         message: "too much".into(),
         resources: vec![scalar("mem", 64.0)],
     };
-    world.handle(Input::Container(ContainerEvent::Limited {
-        container: container.clone(),
-        limitation,
-    }));
+    world.limited(&container, limitation);
     world.exited(&container, 9);
     let latest = world.latest("t");
     assert_eq!(latest.reason(), Reason::ContainerLimitationMemory);
     assert_eq!(latest.limitation.unwrap().resources.len(), 1);
+}
+
+#[test]
+fn exceeded_limit_survives_agent_crash() {
+    let (mut world, container) = World::with_executor();
+    let reason = Reason::ContainerLimitationDisk;
+    let resources = vec![scalar("disk", 64.0)];
+    world.limited(&container, Limitation { reason, message: "too much".into(), resources });
+    let ended = ObservedState::Ended { ending: CommandExit::Status(9), limitation: None };
+    world.restart(config(), &[(&container, ended)]);
+    let latest = world.latest("t");
+    assert_eq!(latest.reason(), reason);
+    assert_eq!(latest.limitation.unwrap().resources, [scalar("disk", 64.0)]);
 }
 
 #[test]
