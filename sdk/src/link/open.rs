@@ -81,6 +81,7 @@ impl Finder {
         self.likeliest = candidates.first().cloned();
         self.search.begin_round(candidates);
         let mut kept: Option<ConnectError> = None;
+        let mut redirect = None;
         let mut unreachable = UnreachableAddresses::default();
         while let SearchStep::Try(address) = self.search.step() {
             let target = self.detector.target(&address);
@@ -99,7 +100,8 @@ impl Finder {
                     let message = format!("redirected to the leader {leader}");
                     self.search.refused(Some(leader));
                     self.doubted = Some(address);
-                    not_ready(target, message)
+                    redirect = Some(not_ready(target, message));
+                    continue;
                 }
                 Err(_) => {
                     not_ready(target, format!("no answer within {} s", attempt_timeout.as_secs()))
@@ -110,7 +112,11 @@ impl Finder {
                 _ => error,
             });
         }
-        Err(kept.unwrap_or(no_address(A::SERVER)))
+        // A master that answered without a redirect may be the leader, so its reason is the most useful one.
+        match kept {
+            Some(error @ ConnectError::NotReady { .. }) => Err(error),
+            other => Err(redirect.or(other).unwrap_or(no_address(A::SERVER))),
+        }
     }
 
     /// Records that the connection was lost, so that the next attempt tries the other servers

@@ -403,6 +403,29 @@ async fn redirect_to_unreachable_leader_fails_with_its_address() {
 }
 
 #[tokio::test]
+async fn reason_of_unavailable_leader_outranks_redirect() {
+    for transport in EACH {
+        let mut leader = FakeMaster::start().await;
+        let standby = start_pointing_to(&leader.address).await;
+        let start = scheduler(&format!("{},{standby}", leader.address), transport).start();
+        let refuse = async {
+            let mut sessions = Vec::new();
+            loop {
+                let mut session = leader.accept().await;
+                let (seq, _) = session.next_call().await;
+                session.answer(seq, 503, "the disk is full").await;
+                sessions.push(session);
+            }
+        };
+        let error = tokio::select! {
+            result = start => result.expect_err("the leader is unavailable"),
+            never = refuse => never,
+        };
+        assert!(error.to_string().contains("the disk is full"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn reconnects_after_missed_heartbeats() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
