@@ -28,7 +28,7 @@ use mezzo_types::{Position, Uuid16};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::CheckpointStore;
-use crate::event_loop::effects::{Action, is_pong, required_position};
+use crate::event_loop::effects::{Action, is_pong};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::full_disk::FullDisk;
 use crate::event_loop::outbox::Outbox;
@@ -353,8 +353,7 @@ impl EventLoop {
                     }
                     let has_registered =
                         matches!(effect, Effect::View(ViewChange::Registered(Some(_))));
-                    let after = required_position(&effect);
-                    self.outbox.push(after, Action::Effect(Box::new(effect)));
+                    self.outbox.push(effect.after(), Action::Effect(Box::new(effect)));
                     if has_registered {
                         self.outbox.push(self.position, Action::MarkRuntimeDirectory);
                     }

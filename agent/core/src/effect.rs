@@ -105,6 +105,29 @@ pub enum Effect {
     },
 }
 
+impl Effect {
+    /// Returns the position of the checkpoint write that must be durable before this effect is carried out.
+    pub fn after(&self) -> Position {
+        match self {
+            Effect::Send { after, .. }
+            | Effect::Launch { after, .. }
+            | Effect::Update { after, .. }
+            | Effect::ExecutorAnswer { after, .. }
+            | Effect::ExecutorEvent { after, .. }
+            | Effect::CloseExecutor { after, .. }
+            | Effect::Signal { after, .. }
+            | Effect::Destroy { after, .. }
+            | Effect::MakeVolumes { after, .. }
+            | Effect::RemoveVolumes { after, .. }
+            | Effect::Left { after, .. } => *after,
+            Effect::Persist(_)
+            | Effect::CloseLink { .. }
+            | Effect::Check { .. }
+            | Effect::View(_) => Position::NONE,
+        }
+    }
+}
+
 /// An atomic write to the checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Persist {

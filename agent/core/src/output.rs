@@ -96,24 +96,10 @@ impl Output {
         let ahead = self.effects.iter().filter(persists).count() as u64;
         let mut position = Position(self.position.0 - ahead);
         for effect in &self.effects {
-            match effect {
-                Effect::Persist(_) => position = position.next(),
-                Effect::Send { after, .. }
-                | Effect::Launch { after, .. }
-                | Effect::Update { after, .. }
-                | Effect::ExecutorAnswer { after, .. }
-                | Effect::ExecutorEvent { after, .. }
-                | Effect::CloseExecutor { after, .. }
-                | Effect::Signal { after, .. }
-                | Effect::Destroy { after, .. }
-                | Effect::MakeVolumes { after, .. }
-                | Effect::RemoveVolumes { after, .. }
-                | Effect::Left { after, .. }
-                    if *after > position =>
-                {
-                    return Err(Violation::Position(*after));
-                }
-                _ => {}
+            if matches!(effect, Effect::Persist(_)) {
+                position = position.next();
+            } else if effect.after() > position {
+                return Err(Violation::Position(effect.after()));
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use mezzo_access::AgentKey;
 use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
 use mezzo_agent_core::{Effect, Input, ViewChange};
 use mezzo_proto::internal::v1::agent_to_master;
-use mezzo_types::{ContainerId, Position};
+use mezzo_types::ContainerId;
 
 use crate::checkpoint::marker;
 use crate::event_loop::EventLoop;
@@ -153,24 +153,4 @@ impl EventLoop {
 pub(super) fn is_pong(effect: &Effect) -> bool {
     use agent_to_master::Message::Pong;
     matches!(effect, Effect::Send { message, .. } if matches!(message.message, Some(Pong(_))))
-}
-
-/// Returns the position of the checkpoint write that must be durable before the effect is carried out.
-pub(super) fn required_position(effect: &Effect) -> Position {
-    match effect {
-        Effect::Send { after, .. }
-        | Effect::Launch { after, .. }
-        | Effect::Update { after, .. }
-        | Effect::ExecutorAnswer { after, .. }
-        | Effect::ExecutorEvent { after, .. }
-        | Effect::CloseExecutor { after, .. }
-        | Effect::Signal { after, .. }
-        | Effect::Destroy { after, .. }
-        | Effect::MakeVolumes { after, .. }
-        | Effect::RemoveVolumes { after, .. }
-        | Effect::Left { after, .. } => *after,
-        Effect::Persist(_) | Effect::CloseLink { .. } | Effect::Check { .. } | Effect::View(_) => {
-            Position::NONE
-        }
-    }
 }
