@@ -18,6 +18,8 @@ pub struct Failures {
     /// True if the previous line was a panic location, so that the next line is the message.
     at_message: bool,
     last_errors: VecDeque<String>,
+    /// The last line on stderr that starts with `error:`, and the first lines after it.
+    final_error: Vec<String>,
     /// The last lines on stderr at each crash.
     crashes: Vec<String>,
 }
@@ -58,21 +60,35 @@ impl Failures {
         if self.last_errors.len() == ERROR_LINES {
             self.last_errors.pop_front();
         }
-        self.last_errors.push_back(line.chars().take(MESSAGE_BYTES).collect());
+        let shortened: String = line.chars().take(MESSAGE_BYTES).collect();
+        if line.starts_with("error:") {
+            self.final_error = vec![shortened.clone()];
+        } else if (1..ERROR_LINES).contains(&self.final_error.len()) {
+            self.final_error.push(shortened.clone());
+        }
+        self.last_errors.push_back(shortened);
         if line.starts_with("process didn't exit successfully") {
-            self.crashes.push(self.last_errors());
+            self.crashes.push(indent(&self.last_errors));
         }
     }
 
-    /// Returns the last lines of stderr, each indented on a new line.
-    pub fn last_errors(&self) -> String {
-        self.last_errors.iter().flat_map(|line| ["\n    ", line]).collect()
+    /// Returns the start of the last error message on stderr, or else the last lines of stderr. Each line is indented.
+    pub fn explanation(&self) -> String {
+        if self.final_error.is_empty() {
+            indent(&self.last_errors)
+        } else {
+            indent(&self.final_error)
+        }
     }
 
     /// Returns whether the output showed no failed test and no crash.
     pub fn is_empty(&self) -> bool {
         self.tests.is_empty() && self.crashes.is_empty()
     }
+}
+
+fn indent<'a>(lines: impl IntoIterator<Item = &'a String>) -> String {
+    lines.into_iter().flat_map(|line| ["\n    ", line]).collect()
 }
 
 impl fmt::Display for Failures {
@@ -106,6 +122,14 @@ Caused by:
         let summary = failures.to_string();
         assert!(summary.starts_with("1 failed\n  a test binary crashed:\n    fatal"), "{summary}");
         assert!(summary.ends_with("SIGABRT: process abort signal)"), "{summary}");
+    }
+
+    #[test]
+    fn explanation_starts_at_the_last_error_message() {
+        let mut failures = Failures::default();
+        let lines = ["error: earlier", "a log line", "error: task lost"];
+        lines.into_iter().chain(["detail"; 20]).for_each(|line| failures.parse_error_line(line));
+        assert!(failures.explanation().starts_with("\n    error: task lost\n    detail"));
     }
 
     #[test]

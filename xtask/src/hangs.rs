@@ -18,11 +18,12 @@ use crate::failures::Failures;
 const SILENCE: Duration = Duration::from_secs(20 * 60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs `cargo test` and forwards its output. A test binary that prints nothing for twenty minutes is killed, and cargo
-/// continues with the next binary.
+/// Runs `cargo test` or another test program, and forwards its output. If it prints nothing for twenty minutes, its child
+/// processes are killed. Cargo then continues with the next test binary.
 ///
 /// # Errors
-/// When the command cannot be started or fails, or when a test hangs. The error names the hung or failed tests.
+/// When the command cannot be started or fails, or when a test hangs. The error names the hung or failed tests,
+/// or repeats the last error message on stderr.
 pub fn run_tests(command: Command) -> Result<()> {
     run(command, SILENCE)
 }
@@ -37,7 +38,7 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     let shown = show(&command);
     println!("$ {shown}");
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut cargo = command.spawn().context("cannot start cargo")?;
+    let mut cargo = command.spawn().with_context(|| format!("cannot start `{shown}`"))?;
     let pid = i32::try_from(cargo.id())?;
     let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
     let stderr = cargo.stderr.take().context("cargo's errors are not piped")?;
@@ -89,7 +90,7 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
         bail!("{failures}");
     }
     if !status.success() {
-        bail!("`{shown}` ended with {status}:{}", failures.last_errors());
+        bail!("`{shown}` ended with {status}:{}", failures.explanation());
     }
     Ok(())
 }
