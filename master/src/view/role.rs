@@ -107,8 +107,8 @@ impl Roles {
         }
     }
 
-    /// Returns all known roles and their ancestors, each with the sums of its subtree. `also` lists further
-    /// roles to include.
+    /// Returns the usage of all known roles, of the roles in `also`, and of their ancestors. The resources of
+    /// a role include those of its subroles; its `frameworks` do not.
     pub(super) fn with_ancestors<'a>(
         &self,
         also: impl Iterator<Item = &'a str>,

@@ -35,8 +35,8 @@ pub enum OperationFault {
     #[error("'{field}' has {resource}, which is not dynamically reserved")]
     NotDynamic { field: &'static str, resource: String },
     #[error(
-        "'{field}' has resources with different reservations, {first} and {other}: with \
-         'reserve.source' all must have the same reservations"
+        "the resources {first} and {other} in '{field}' have different reservations; if \
+         'reserve.source' is set, all resources in '{field}' must have the same reservations"
     )]
     MixedReservations { field: &'static str, first: String, other: String },
     #[error(
