@@ -127,6 +127,16 @@ mod tests {
         assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_S)), None);
     }
 
+    /// The attack: anonymous callers make the agent hash very large tokens. Only a valid token shows from the outside
+    /// whether the agent has decoded it.
+    #[test]
+    fn rejects_oversized_tokens_but_accepts_the_longest_principal() {
+        let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");
+        let accepts = |length| key.principal(&shown(&key.issue(&"p".repeat(length)))).is_some();
+        assert!(accepts(TOKEN_BYTES_MAX));
+        assert!(!accepts(2 * TOKEN_BYTES_MAX));
+    }
+
     #[test]
     fn rejects_empty_key_from_older_master() {
         assert_eq!(AgentKey::new("a", &[]), None);
