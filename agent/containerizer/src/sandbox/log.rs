@@ -125,11 +125,11 @@ fn is_out_of_space(error: &io::Error) -> bool {
 /// first write, regardless of rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Position in the task's whole output of the oldest byte that rotation has not deleted.
+    /// Position of the oldest byte that rotation has not deleted.
     pub kept: u64,
-    /// Position in the task's whole output of the first byte that has not been rotated yet.
+    /// Position of the first byte that has not been rotated yet.
     pub held: u64,
-    /// Position in the task's whole output just after the newest byte.
+    /// Position just after the newest byte.
     pub end: u64,
 }
 

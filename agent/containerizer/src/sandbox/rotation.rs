@@ -126,8 +126,9 @@ impl Rotation {
                  or tmpfs"
             ),
             Some(Method { collapse: false, .. }) => tracing::info!(
-                "log rotation leaves a sparse hole at the start of each task log, because the file \
-                 system does not support FALLOC_FL_COLLAPSE_RANGE, or is too full to test that"
+                "task logs will be sparse files: rotation frees their disk space, but their \
+                 apparent size keeps growing; either the file system lacks \
+                 FALLOC_FL_COLLAPSE_RANGE, or it was too full for the agent to check"
             ),
             Some(_) => {}
         }

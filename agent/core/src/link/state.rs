@@ -39,8 +39,8 @@ struct Connection {
     /// only `last_message_ns`, not this time.
     due_ns: Option<u64>,
     deferred: DeferredMessages,
-    /// Executor exits to report once the master has confirmed the registration. No executor starts before the
-    /// confirmation, so the list has at most one entry for each executor.
+    /// Executor exits to report once the master has confirmed the registration. The agent starts no new executors
+    /// until then, so the list cannot grow beyond the number of executors that were already running.
     held_exits: Vec<ExecutorExited>,
 }
 
