@@ -127,8 +127,8 @@ mod tests {
         assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_S)), None);
     }
 
-    /// The attack: anonymous callers make the agent hash very large tokens. Only a valid token shows from the outside
-    /// whether the agent has decoded it.
+    /// The attack: anonymous callers make the agent hash very large tokens. The test signs its tokens correctly,
+    /// because the agent would reject an invalid token even without the size limit.
     #[test]
     fn rejects_oversized_tokens_but_accepts_the_longest_principal() {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");

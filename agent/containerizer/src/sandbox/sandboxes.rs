@@ -101,7 +101,7 @@ impl Sandboxes {
 
     /// Schedules garbage collection for all sandboxes on disk that belong to no live container. Call
     /// [`adopt`](Self::adopt) for each live container first. `recorded` lists the containers that were running when the
-    /// machine went down. Blocks.
+    /// machine went down; the retention period of their sandboxes starts now. Blocks.
     pub(crate) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         self.collector.scan(recorded);
     }
