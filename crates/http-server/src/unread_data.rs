@@ -110,7 +110,8 @@ impl UnreadData {
 
     /// Wraps the body of a new request, so that the frames that its handler reads are no longer counted.
     pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
-        // The master slows down all agents at once when it is busy. Closing their connections would add to its load.
+        // Exempt agents from the memory limit. A busy master delays reading from all agents, so the limit would
+        // disconnect healthy agents, and their reconnections would add to the load.
         let is_agent = request.uri().path().starts_with("/mezzo.internal.");
         let is_tracked =
             request.version() == Version::HTTP_2 && !request.body().is_end_stream() && !is_agent;

@@ -9,7 +9,10 @@ use crate::scalar::Scalar;
 pub enum OperationFault {
     #[error("the operation's type is missing or unknown")]
     NoType,
-    #[error("the operation's type is {0}, which is not a resource operation")]
+    #[error(
+        "the operation's type is {0}; expected an operation on reservations or volumes, such as \
+         RESERVE or CREATE"
+    )]
     NoResources(&'static str),
     #[error("the operation's type is {kind} but it has no '{field}'")]
     NoBody { kind: &'static str, field: &'static str },

@@ -207,7 +207,9 @@ fn each_rule_has_its_error_message() {
         ("{}".to_owned(), "the operation's type is missing or unknown".to_owned()),
         (
             r#"{"type": "LAUNCH", "launch": {}}"#.to_owned(),
-            "the operation's type is LAUNCH, which is not a resource operation".to_owned(),
+            "the operation's type is LAUNCH; expected an operation on reservations or volumes, such as \
+             RESERVE or CREATE"
+                .to_owned(),
         ),
         (
             r#"{"type": "RESERVE"}"#.to_owned(),
