@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -240,7 +241,7 @@ impl ContainerCgroup {
     /// Returns whether the cgroup has any process. Zombies do not count.
     pub fn populated(&self) -> Result<bool, CgroupError> {
         match self.unified_dir() {
-            Some(cgroup_dir) => match fs::read_to_string(cgroup_dir.dir.join("cgroup.events")) {
+            Some(cgroup_dir) => match files::read_io(&cgroup_dir.dir.join("cgroup.events")) {
                 Ok(events) => Ok(files::keyed(&events, "populated") != 0),
                 Err(e) if gone(&e) => Ok(false),
                 Err(source) => Err(CgroupError::Read { path: cgroup_dir.dir.clone(), source }),
@@ -441,7 +442,7 @@ fn gone(e: &io::Error) -> bool {
 }
 
 fn collect_pids(dir: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
-    match fs::read_to_string(dir.join("cgroup.procs")) {
+    match files::read_io(&dir.join("cgroup.procs")) {
         Ok(text) => pids.extend(files::pids(&text)),
         Err(e) if gone(&e) => return Ok(()),
         Err(e) => return Err(e),
@@ -471,6 +472,11 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
 }
 
 fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    // A directory has two links plus one per subdirectory. Few containers have child cgroups, and this check is much
+    // cheaper than listing the dozens of control files.
+    if fs::metadata(dir).is_ok_and(|metadata| metadata.nlink() == 2) {
+        return Ok(Vec::new());
+    }
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(e) if gone(&e) => return Ok(Vec::new()),

@@ -1,7 +1,7 @@
 //! Helpers that read and write cgroup control files.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -10,8 +10,20 @@ use tokio::io::unix::AsyncFd;
 
 use super::CgroupError;
 
+/// Initial size of the buffer for a control file. `memory.stat` fits into it.
+const READ_BUFFER_BYTES: usize = 4096;
+
 pub(super) fn read(path: &Path) -> Result<String, CgroupError> {
-    fs::read_to_string(path).map_err(|source| CgroupError::Read { path: path.to_owned(), source })
+    read_io(path).map_err(|source| CgroupError::Read { path: path.to_owned(), source })
+}
+
+/// Reads a control file with fewer system calls than [`fs::read_to_string`]. That function asks for the file's size,
+/// which is always 0 for a control file, and then reads in small steps.
+pub(super) fn read_io(path: &Path) -> io::Result<String> {
+    let mut text = String::with_capacity(READ_BUFFER_BYTES);
+    // `take` hides that the reader is a file, so that the size is not requested.
+    File::open(path)?.take(u64::MAX).read_to_string(&mut text)?;
+    Ok(text)
 }
 
 /// Reads a file that holds one number. The word `max` reads as `u64::MAX`.

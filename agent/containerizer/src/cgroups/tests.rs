@@ -218,13 +218,21 @@ async fn check_kill(root: Root) {
 }
 
 #[tokio::test]
-async fn destroy_removes_child_cgroups() {
+async fn destroy_empties_and_removes_child_cgroups() {
     let root = Root::new();
     let group = root.limited("outer");
+    let mut child = inside(&group, "echo up; exec sleep 1000");
+    assert_eq!(first_line(&mut child), "up\n");
+    let pid = i32::try_from(child.id()).expect("a pid");
+    assert_eq!(group.pids().expect("pids"), [pid]);
     for dir in group.directories() {
         fs::create_dir_all(dir.join("a/b")).expect("mkdir");
+        fs::write(dir.join("a/b/cgroup.procs"), pid.to_string()).expect("move");
     }
+    assert_eq!(group.pids().expect("pids"), [pid]);
+
     group.destroy().await.expect("destroy");
+    child.wait().expect("reap");
     assert!(root.cgroups.find("outer").expect("find").is_none());
 }
 
