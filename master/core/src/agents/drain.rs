@@ -131,8 +131,8 @@ impl Master {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };
         let message = Drain { config: Some(info.config), ended: false };
-        // `Position(0)` means that the message does not wait for a log entry itself. It is queued behind `Registered`,
-        // which already waits until the agent's log entries are committed.
+        // `Drain` need not wait for a commit, hence `Position(0)`. It is queued behind `Registered`, which is sent only
+        // after the log entries about this agent are committed.
         self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
         self.agents.work_ended(id);
     }
