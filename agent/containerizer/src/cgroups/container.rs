@@ -317,7 +317,7 @@ impl ContainerCgroup {
                 Ok(file) => {
                     let mut events = files::watch(file, Interest::PRIORITY).map_err(failed)?;
                     loop {
-                        match oom::reread(events.get_mut()) {
+                        match files::reread(events.get_mut()) {
                             Ok(text) if files::keyed(&text, "populated") == 0 => break,
                             Ok(_) => {}
                             Err(e) if gone(&e) => break,

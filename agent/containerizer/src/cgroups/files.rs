@@ -1,7 +1,7 @@
 //! Helpers that read and write cgroup control files.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -17,12 +17,22 @@ pub(super) fn read(path: &Path) -> Result<String, CgroupError> {
     read_io(path).map_err(|source| CgroupError::Read { path: path.to_owned(), source })
 }
 
+pub(super) fn read_io(path: &Path) -> io::Result<String> {
+    read_to_end(&File::open(path)?)
+}
+
+/// Rereads an open control file from its start, which also re-arms its event.
+pub(super) fn reread(file: &mut File) -> io::Result<String> {
+    file.rewind()?;
+    read_to_end(file)
+}
+
 /// Reads a control file with fewer system calls than [`fs::read_to_string`]. That function asks for the file's size,
 /// which is always 0 for a control file, and then reads in small steps.
-pub(super) fn read_io(path: &Path) -> io::Result<String> {
+fn read_to_end(file: &File) -> io::Result<String> {
     let mut text = String::with_capacity(READ_BUFFER_BYTES);
     // `take` hides that the reader is a file, so that the size is not requested.
-    File::open(path)?.take(u64::MAX).read_to_string(&mut text)?;
+    file.take(u64::MAX).read_to_string(&mut text)?;
     Ok(text)
 }
 

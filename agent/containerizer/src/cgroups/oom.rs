@@ -6,7 +6,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -96,8 +96,8 @@ impl OomWatch {
                 Source::V2 { events, path } => {
                     let failed =
                         |source: io::Error| CgroupError::Watch { path: path.clone(), source };
-                    let kills =
-                        files::keyed(&reread(events.get_mut()).map_err(failed)?, "oom_kill");
+                    let text = files::reread(events.get_mut()).map_err(failed)?;
+                    let kills = files::keyed(&text, "oom_kill");
                     if kills > self.seen {
                         self.seen = kills;
                         return Ok(kills);
@@ -108,14 +108,6 @@ impl OomWatch {
             }
         }
     }
-}
-
-/// Rereads a control file from its start, which also re-arms its event.
-pub(super) fn reread(file: &mut File) -> io::Result<String> {
-    let mut text = String::new();
-    file.rewind()?;
-    file.read_to_string(&mut text)?;
-    Ok(text)
 }
 
 /// Sets `/proc/PID/oom_score_adj` for all processes that `pids` lists. Takes several rounds, because a child that is
