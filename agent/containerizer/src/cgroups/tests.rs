@@ -1,12 +1,15 @@
 //! Tests on fixtures and on the real kernel. The kernel tests need root, and fail without it.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 
 use super::*;
 
@@ -168,8 +171,31 @@ impl Drop for Root {
     }
 }
 
+/// A running shell script. Dropping it kills its process group, so that a failed test leaves no process behind.
+struct Script(Child);
+
+impl Script {
+    fn pid(&self) -> i32 {
+        i32::try_from(self.0.id()).expect("a pid should fit into an i32")
+    }
+
+    fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.0.wait()
+    }
+}
+
+impl Drop for Script {
+    fn drop(&mut self) {
+        // Once the shell is reaped, its pid may belong to another process.
+        if let Ok(None) = self.0.try_wait() {
+            let _ = killpg(Pid::from_raw(self.pid()), Signal::SIGKILL);
+            let _ = self.0.wait();
+        }
+    }
+}
+
 /// Starts a shell script that joins the cgroup before it runs `script`.
-fn inside(group: &ContainerCgroup, script: &str) -> Child {
+fn inside(group: &ContainerCgroup, script: &str) -> Script {
     let entries: String = group
         .directories()
         .map(|dir| format!("echo 0 > {}/cgroup.procs || exit 99\n", dir.display()))
@@ -180,12 +206,13 @@ fn inside(group: &ContainerCgroup, script: &str) -> Child {
         .stdout(Stdio::piped())
         .process_group(0)
         .spawn()
+        .map(Script)
         .expect("sh")
 }
 
-fn first_line(child: &mut Child) -> String {
+fn first_line(child: &mut Script) -> String {
     let mut line = String::new();
-    let out = child.stdout.as_mut().expect("piped");
+    let out = child.0.stdout.as_mut().expect("piped");
     BufReader::new(out).read_line(&mut line).expect("a line");
     line
 }
@@ -223,7 +250,7 @@ async fn destroy_empties_and_removes_child_cgroups() {
     let group = root.limited("outer");
     let mut child = inside(&group, "echo up; exec sleep 1000");
     assert_eq!(first_line(&mut child), "up\n");
-    let pid = i32::try_from(child.id()).expect("a pid");
+    let pid = child.pid();
     assert_eq!(group.pids().expect("pids"), [pid]);
     for dir in group.directories() {
         fs::create_dir_all(dir.join("a/b")).expect("mkdir");
