@@ -45,7 +45,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "agent_messages", body: agent::messages, seeds: seeds::agent_messages },
     Target { name: "master_records", body: master::records, seeds: seeds::master_records },
     Target { name: "master_inputs", body: master::inputs, seeds: seeds::master_inputs },
-    Target { name: "master_calls", body: master_world::anything, seeds: seeds::tapes },
+    Target { name: "master_calls", body: master_world::messages, seeds: seeds::tapes },
     Target { name: "offer_operations", body: master_world::operations, seeds: seeds::tapes },
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
     Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
